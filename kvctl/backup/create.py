@@ -197,8 +197,8 @@ class ClusterSnapshot:
 
     @property
     def keys(self) -> int:
-        """About how many keys there are."""
-        counts = [report.keys for report in self.report.reports if report is not None]
+        """About how many keys and pages there are."""
+        counts = [report.live_rows for report in self.report.reports if report is not None]
         copies = len(self.ring.owners[0])
         return sum(counts) * len(self.ring.members) // (len(counts) * copies)
 

@@ -48,19 +48,19 @@ class Tombstones(NamedTuple):
 def stored_tombstones(report: NodeReport) -> Tombstones:
     """A node's tombstones. For one of 0.3.0, which has no count, its hash tree gives a lower bound."""
     counters = report.counters
-    at_least = max(0, counters.get("leaves_used", 0) - report.keys)
+    at_least = max(0, counters.get("leaves_used", 0) - report.live_rows)
     rows = counters.get("tombstones", at_least)
     return Tombstones(rows, counters.get("tombstone_bytes", rows * TOMBSTONE_BYTES))
 
 
 def stored_rows(report: NodeReport) -> int:
     """How many rows a node has: its keys and its tombstones."""
-    return report.keys + stored_tombstones(report).rows
+    return report.live_rows + stored_tombstones(report).rows
 
 
 def _stored_bytes(report: NodeReport) -> float:
     """About what a node's rows take on disk. Files may have free pages, and values may compress."""
-    live = report.value_bytes * 5 / 4 + report.keys * ENTRY_OVERHEAD_BYTES
+    live = report.value_bytes * 5 / 4 + report.live_rows * ENTRY_OVERHEAD_BYTES
     uncompressed = live + stored_tombstones(report).disk_bytes
     return min(report.disk_bytes or uncompressed, uncompressed)
 

@@ -257,9 +257,9 @@ def _warnings(plan: Plan, cluster: ClusterReport) -> Iterator[str]:
         report = outside.get(change.member.id)
         if report is None:
             yield f"{change.member.id} does not answer: it must be up when the plan is committed"
-        elif report.keys:
+        elif report.live_rows:
             yield (
-                f"{change.member.id} has {report.keys} keys: it must be empty when the plan is "
+                f"{change.member.id} has {report.live_rows} keys: it must be empty when the plan is "
                 f"committed"
             )
     for node in sorted(goes):

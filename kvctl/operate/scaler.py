@@ -288,7 +288,7 @@ def candidate(cluster: ClusterReport, rack: str = "") -> str:
     One in this rack goes first, and then the lowest number.
     """
     ring, numbered = cluster.ring, positions(cluster)
-    nodes = [o.member for o in cluster.outside if o.report is not None and not o.report.keys]
+    nodes = [o.member for o in cluster.outside if o.report is not None and not o.report.live_rows]
     nodes = [node for node in nodes if not ring.was_removed(node) and ring.member(node.id) is None]
     nodes.sort(key=lambda node: (node.rack != rack, numbered.get(node.id, 0)))
     return nodes[0].id if nodes else ""

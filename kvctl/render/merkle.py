@@ -98,7 +98,7 @@ def keys_covered(trace: ExchangeTrace, ring: Ring, reports: Sequence[NodeReport 
     the partitions of the fuller side.
     """
     means = [
-        report.keys / max(1, ring.places(report.id)[0])
+        report.live_rows / max(1, ring.places(report.id)[0])
         for report in reports
         if report is not None and report.id in (trace.node, trace.peer)
     ]

@@ -117,7 +117,7 @@ class Node:
         self.services = [make(local, tasks, lambda: self.fault_desk.faults) for make in services]
         self._evictor = Evictor(local, tasks, self._registering.reaper.revisit)
         self._wire_healing()
-        self._wire_topology(ballots, as_member, keys=lambda: vitals().keys)
+        self._wire_topology(ballots, as_member, keys=lambda: vitals().live_rows)
         self._wire_operations(vitals, breakable)
         self._starting = Starting(local, self.membership.votes)
         self._mechanisms = self._register()
@@ -270,7 +270,7 @@ class Node:
     def _wire_operations(self, vitals: Vitals, breakable: Breakable | None) -> None:
         self.fault_desk: FaultDesk = FaultDesk(self._local, breakable, self._on_faults)
         self.snapshots = OpenSnapshots(self._local, self.hints.kept.copies)
-        self._backup_rows = backup_rows(self._local, self.snapshots, lambda: vitals().keys)
+        self._backup_rows = backup_rows(self._local, self.snapshots, lambda: vitals().live_rows)
         self._observer = Observer(
             self._local,
             vitals,

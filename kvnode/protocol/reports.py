@@ -336,3 +336,8 @@ class NodeReport(Struct, frozen=True, array_like=True, gc=False):
     annotations: Annotations | None = None
     """Null if this node, or the one that passed the report on, is older than 0.5.0."""
     caches: tuple[CacheView, ...] = ()
+
+    @property
+    def live_rows(self) -> int:
+        """Its keys, and the pages of large collections."""
+        return self.keys + self.counters.get("collection_pages", 0)

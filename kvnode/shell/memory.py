@@ -68,11 +68,11 @@ class MemoryEngine(Contents):
     def stats(self) -> EngineStats:
         """Figures for status."""
         return EngineStats(
-            keys=self.live_keys,
+            keys=self.live_keys - self.collection_pages,
             value_bytes=self.live_bytes,
             disk_bytes=0,
             disk_free_bytes=0,
-            counters=self.tombstones.counters(),
+            counters=self.row_counters(),
         )
 
     def close(self) -> None:

@@ -61,7 +61,7 @@ def refill_lines(view: ClusterView) -> list[Line]:
     for report in (row.current for row in view.rows if row.current is not None):
         rows = report.counters.get("refilled_rows", 0)
         if rows and (report.recovering or report.uptime_ms < REFILL_SHOWN_MS):
-            wiped = 2 * rows > report.keys or any(
+            wiped = 2 * rows > report.live_rows or any(
                 window.kind == "wipe"
                 and report.id in window.target.split(",")
                 and (window.until_ms or view.at_ms) >= view.at_ms - report.uptime_ms - START_MS

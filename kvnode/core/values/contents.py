@@ -31,6 +31,7 @@ from kvnode.core.values.scratch import MemoryScratch
 from kvnode.core.values.store import GONE, HOLE, ROOMY, Aside, Stored, Unreadable
 from kvnode.core.values.tombstones import TombstoneCount
 from kvnode.core.values.versions import Held
+from kvnode.protocol.redis.databases import PAGES_HEADER
 from kvnode.protocol.types import WallMillis
 
 SORT_ALL = 1 << 62
@@ -59,6 +60,8 @@ class Contents:
         self.tree = HashTree()
         self.live_keys = 0
         """Keys with a value, in a record or a register."""
+        self.collection_pages = 0
+        """How many of them are pages of large collections."""
         self.live_bytes = 0
         """Bytes of those keys and their values."""
         self.tombstones = TombstoneCount()
@@ -239,7 +242,10 @@ class Contents:
             was, now = terms_of((key, key), (old, register))
             if was != now:
                 self.tree.flip([(leaf_of(key), was[0] ^ now[0], was[1] ^ now[1])])
-            self._count(counted_in(key, old), counted_in(key, register))
+            old_size, size = counted_in(key, old), counted_in(key, register)
+            self._count(old_size, size)
+            if key.startswith(PAGES_HEADER):
+                self.collection_pages += bool(size) - bool(old_size)
             self.tombstones.replace(key, old, register)
             keys = self._register_leaves.setdefault(leaf_of(key), set())
             if register:
@@ -250,6 +256,10 @@ class Contents:
             elif key in keys:
                 keys.remove(key)
                 self._register_order.remove(key)
+
+    def row_counters(self) -> dict[str, int]:
+        """The rows that a node's report does not count as keys."""
+        return self.tombstones.counters() | {"collection_pages": self.collection_pages}
 
     def _count(self, old: int, new: int) -> None:
         """The value of one key went from one size to another; 0 stands for no value."""

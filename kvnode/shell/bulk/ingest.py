@@ -25,6 +25,7 @@ from kvnode.core.values.marks import counted, counted_in, terms_of
 from kvnode.core.values.rowfile import check_file
 from kvnode.core.values.tombstones import TombstoneCount, is_tombstone
 from kvnode.core.values.versions import ABSENT, Held
+from kvnode.protocol.redis.databases import PAGES_HEADER
 from kvnode.shell.bulk.resting import Resting
 from kvnode.shell.disk.directory import COUNTERS
 from kvnode.shell.disk.keyfilter import RECORDS, REGISTERS
@@ -63,7 +64,7 @@ class Ingest:
         """Those leaves with the entries of the new rows."""
         self._chunks: dict[int, bytearray] = {}
         """The chunks of the key filter that the new rows change."""
-        self._keys = self._value_bytes = 0
+        self._keys = self._collection_pages = self._value_bytes = 0
         self._tombstones = TombstoneCount()
         self.begun = self.done = False
         self.job: EngineJob[HandedBack] = EngineJob(share=share)
@@ -135,6 +136,7 @@ class Ingest:
             len(new.rows.registers),
             self._tombstones.count,
             self._tombstones.key_bytes,
+            self._collection_pages,
         )
         for name, more in zip(COUNTERS, added_counts, strict=True):
             new.counters[name] = table.meta(name) + more
@@ -154,7 +156,10 @@ class Ingest:
         for keys, registers in _columns(rows.registers, rest):
             firsts, seconds, _ = zip(*terms_of(keys, registers), strict=True)
             self._added.flip(zip(map(leaves.__getitem__, keys), firsts, seconds, strict=True))
-            sizes += map(counted_in, keys, registers)
+            counts = list(map(counted_in, keys, registers))
+            live = compress(keys, counts)
+            self._collection_pages += sign * sum(map(bytes.startswith, live, repeat(PAGES_HEADER)))
+            sizes += counts
         self._keys += sign * (len(sizes) - sizes.count(0))
         self._value_bytes += sign * sum(sizes)
         if not all(sizes):
@@ -185,6 +190,7 @@ class Ingest:
                 self._book_replaced(rows)
         if self._new:
             layers.keys += self._keys
+            layers.collection_pages += self._collection_pages
             layers.value_bytes += self._value_bytes
             layers.tombstones.count += self._tombstones.count
             layers.tombstones.key_bytes += self._tombstones.key_bytes

@@ -42,7 +42,14 @@ FACTS = "facts"
 """Meta of the log: `SavedFacts`. Without it the facts are in the table, as up to format 4."""
 FLUSH_MARKS = ("mark", "target", "saved_slots", "flushing")
 """Meta of the table: how far it holds the log (`sqlite/steps.py`). One that is missing is damage."""
-COUNTERS = ("keys", "value_bytes", "registers", "tombstones", "tombstone_key_bytes")
+COUNTERS = (
+    "keys",
+    "value_bytes",
+    "registers",
+    "tombstones",
+    "tombstone_key_bytes",
+    "collection_pages",
+)
 WITH_DUE_INDEX = 4
 SCHEMAS = {
     LOG: ("CREATE TABLE IF NOT EXISTS log (n INTEGER PRIMARY KEY, batch BLOB NOT NULL)",),

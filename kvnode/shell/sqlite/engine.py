@@ -690,12 +690,13 @@ class SqliteEngine:
             "flushing": int(self._freeze_wanted or layers.frozen is not EMPTY),
             "recounting": int(bool(layers.count_doubts)),
             "registers": max(0, layers.register_rows),
+            "collection_pages": max(0, layers.collection_pages),
             **layers.tombstones.counters(),
             "memtable_bytes": layers.memtable.bytes,
         }
         disk, free = directory.disk_bytes(), self._space.free_bytes()
         return EngineStats(
-            keys=max(0, layers.keys),
+            keys=max(0, layers.keys - layers.collection_pages),
             value_bytes=max(0, layers.value_bytes),
             disk_bytes=disk,
             disk_free_bytes=free,

@@ -81,6 +81,7 @@ from kvnode.core.values.rowpages import RowPage, overlaid, record_page, register
 from kvnode.core.values.store import GONE, HOLE, Aside, Hint, HintKey, Stored, Unreadable
 from kvnode.core.values.tombstones import TombstoneCount
 from kvnode.core.values.versions import Held
+from kvnode.protocol.redis.databases import PAGES_HEADER
 from kvnode.shell.disk.cache import HotCache
 from kvnode.shell.disk.fingerprints import Fingerprints
 from kvnode.shell.disk.format import Damaged
@@ -138,6 +139,8 @@ class Layers:
     def load_counters(self) -> None:
         """Take the counters that the last flush has saved."""
         self.keys = self.table.meta("keys")
+        self.collection_pages = self.table.meta("collection_pages")
+        """How many of the keys are pages of large collections."""
         self.value_bytes = self.table.meta("value_bytes")
         self.register_rows = self.table.meta("registers")
         """How many registers there are, tombstones and bare promises included."""
@@ -538,10 +541,12 @@ class Layers:
             if size != was:
                 if was == NOT_LIVE:
                     self.keys, grown = self.keys + 1, grown + len(key) + from_bytes(size)
+                    self.collection_pages += key.startswith(PAGES_HEADER)
                     if was_first:  # `is_tombstone`, by what is at hand
                         self.tombstones.add(key, -1)
                 elif size == NOT_LIVE:
                     self.keys, grown = self.keys - 1, grown - len(key) - from_bytes(was)
+                    self.collection_pages -= key.startswith(PAGES_HEADER)
                     self.tombstones.add(key, bool(first))
                 else:
                     grown += from_bytes(size) - from_bytes(was)
@@ -721,6 +726,7 @@ class Layers:
             "registers": self.register_rows,
             "tombstones": self.tombstones.count,
             "tombstone_key_bytes": self.tombstones.key_bytes,
+            "collection_pages": self.collection_pages,
             "counted": int(not self.count_doubts),
         }
         self.facts = {name: fact for name, fact in self.facts.items() if fact}

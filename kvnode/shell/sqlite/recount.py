@@ -16,6 +16,7 @@ from kvnode.core.values.marks import counted, counted_in
 from kvnode.core.values.store import GONE, Aside, Unreadable
 from kvnode.core.values.tombstones import TombstoneCount, is_tombstone
 from kvnode.core.values.versions import Held
+from kvnode.protocol.redis.databases import PAGES_HEADER
 from kvnode.shell.sqlite.layers import Layers
 
 
@@ -30,7 +31,7 @@ class Recount:
         self._doubts = self._layers.count_doubts
         self._cursor = False, b""
         """Whether the registers are being counted, and the last key that was."""
-        self._keys = self._value_bytes = self._registers = 0
+        self._keys = self._collection_pages = self._value_bytes = self._registers = 0
         self._tombstones = TombstoneCount()
 
     def step(self) -> None:
@@ -52,6 +53,7 @@ class Recount:
             self.step()
         else:
             layers.keys = self._keys
+            layers.collection_pages = self._collection_pages
             layers.value_bytes = self._value_bytes
             layers.register_rows = self._registers
             layers.tombstones = self._tombstones
@@ -83,6 +85,7 @@ class Recount:
             size = counted(key, row)
         if size:
             self._keys += sign
+            self._collection_pages += sign * key.startswith(PAGES_HEADER)
             self._value_bytes += sign * size
         elif is_tombstone(row):
             self._tombstones.add(key, sign)

@@ -377,7 +377,7 @@ class SimNode:
             pid=1,
             uptime_ms=0,
             wall_ms=0,
-            keys=self.disk.live_keys,
+            keys=self.disk.live_keys - self.disk.collection_pages,
             value_bytes=0,
             disk_bytes=0,
             durability="fsync",
@@ -390,5 +390,5 @@ class SimNode:
             rss_bytes=0,
             disk_free_bytes=0,
             version="sim",
-            counters=self.disk.tombstones.counters(),
+            counters=self.disk.row_counters(),
         )
