@@ -66,7 +66,8 @@ class Request(NamedTuple):
             return "" if received.endswith((b"END\r\n", b"STORED\r\n")) else None
         head, _, body = received.partition(b"\r\n\r\n")
         length = re.search(rb"(?i)content-length: (\d+)", head)
-        if length is None or len(body) < int(length[1]):
+        last_chunk = b"\r\n0\r\n" in body and body.endswith(b"\r\n\r\n")
+        if not (len(body) >= int(length[1]) if length else last_chunk):
             return None
         return "" if head.startswith(b"HTTP/1.1 200") else body.decode()
 
