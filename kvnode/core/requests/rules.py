@@ -121,7 +121,7 @@ def late(ask: Put, steady: WallMillis, wall: WallMillis) -> bool:
     """Whether this may be one of several attempts at a write: who sent it may wait elsewhere by
     now.
     """
-    if ask.retry or 0 < ask.hedge_at < steady:
+    if ask.retry or (ask.author and 0 < ask.hedge_at < steady):
         return True
     return ask.author != 0 and age_ms(ask, steady, wall) > patience_ms(ask.timeout_ms)
 

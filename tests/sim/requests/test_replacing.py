@@ -211,3 +211,10 @@ def test_a_hedge_does_not_acknowledge_a_version_that_its_first_attempt_may_take_
     second = send(world, "n2", put, retry=True).written
     assert second.actor != first.actor and not second.past and not second.unreplaced
     assert shown(world) == [b"x"]
+
+
+def test_a_write_without_a_name_has_no_hedge_and_so_is_never_late(world):
+    send(world, "n1", named(world, b"old"))
+    unnamed = replace(named(world, None, mode=STRONG), author=0, number=0, hedge_at=1)
+    send(world, "n1", unnamed, function=b"SET", args=(b"new",), follow=True)
+    assert shown(world) == [b"new"]
