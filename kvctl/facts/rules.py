@@ -18,6 +18,7 @@ from kvctl.facts.annotations import entries_of, under_maintenance
 from kvctl.facts.conditions import ring_ready
 from kvctl.facts.damage import WAY_OUT, damage_text, needs_operator
 from kvctl.facts.differences import known
+from kvctl.facts.evidence import Evidence
 from kvctl.facts.health import (
     DOWN,
     SUSPECT,
@@ -60,6 +61,8 @@ from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.ring import majority
 
 OK, WARN, FAIL = "OK", "WARN", "FAIL"
+NOTE = "NOTE"
+"""The state of what the rules in `diagnosis` find. It changes neither verdict nor exit code."""
 HELP = {
     "ring agreed": "kvctl wait ring-ready",
     "members": "kvctl node ls --matrix",
@@ -114,6 +117,14 @@ class Finding(Struct, frozen=True):
     detail: str
     next: str = ""
     """What helps, or shows more: mostly a command. Empty if all is well."""
+    subjects: tuple[str, ...] = ()
+    """The nodes, client or key at fault. This field and those below are set in notes only."""
+    began_ms: int | None = None
+    ended_ms: int | None = None
+    """None while it lasts."""
+    evidence: tuple[Evidence, ...] = ()
+    effect: str = ""
+    """What clients saw meanwhile."""
 
 
 def findings(
@@ -176,7 +187,7 @@ def modes(strays: Sequence[bytes], unseen: str = "", db: int = 0) -> Finding:
 
 def worst_first(found: Iterable[Finding]) -> list[Finding]:
     """The findings as people want to read them: failures, then warnings, then the rest."""
-    return sorted(found, key=lambda f: (FAIL, WARN, OK).index(f.state))
+    return sorted(found, key=lambda f: (FAIL, WARN, NOTE, OK).index(f.state))
 
 
 def verdict(found: Iterable[Finding]) -> str:
