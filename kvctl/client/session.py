@@ -36,6 +36,7 @@ from kvnode.protocol.codec import Greeting
 from kvnode.protocol.faults import SetFault
 from kvnode.protocol.requests import (
     AFTER_DEADLINE,
+    LATE_FOR_STRONG,
     STOPPING,
     ClientReply,
     ClientRequest,
@@ -49,6 +50,7 @@ from kvnode.protocol.requests import (
     Written,
     no_local_owner,
     second_round,
+    to_register,
 )
 from kvnode.protocol.ring import Ring, hash_slot
 from kvnode.protocol.transactions import Transact
@@ -357,9 +359,8 @@ class Session:
         if call is None or call.outcome is not None:
             return
         if type(reply) is Written and reply.unreplaced:
-            if self._clocks.age(address, self.now) > REREAD_S:
-                self.ask_time(address)  # after a slow reading, all puts look late
-            self._begin_second_round(call, reply.unreplaced)
+            assert type(call.ask) is Put
+            self._begin_second_round(address, call, second_round(call.ask, reply.unreplaced))
             return
         call.outcome = reply
         if call.notify is not None:
@@ -376,11 +377,12 @@ class Session:
             self._routes.overtaken(call.rival.address, self.now)
         return call
 
-    def _begin_second_round(self, call: Call, unreplaced: bytes) -> None:
-        """Only the client knows that these versions were there before its write was acknowledged."""
-        assert type(call.ask) is Put
+    def _begin_second_round(self, address: str, call: Call, ask: Get | Put) -> None:
+        """Go on with a write in a way that is only safe while it is not acknowledged."""
+        if self._clocks.age(address, self.now) > REREAD_S:
+            self.ask_time(address)  # after a slow reading, all puts look late
         self._earlier = {rid: other for rid, other in self._earlier.items() if other is not call}
-        call.ask = second_round(call.ask, unreplaced)
+        call.ask = ask
         call.rival = None
         call.tried = ()
         waiting = chain(self._paused.calls, *(each.held for each in self._throttles.values()))
@@ -397,7 +399,15 @@ class Session:
         if call.notify is not None:
             call.notify(call)
 
+    def _on_strong_key(self, address: str, failed: Failed) -> None:
+        call = self._answered(failed.rid)
+        if call is not None and call.outcome is None and type(call.ask) is Put:
+            ask = to_register(call.ask, maybe_applied=failed.maybe_applied)
+            self._begin_second_round(address, call, ask)
+
     def _failed(self, address: str, failed: Failed) -> None:
+        if failed.message == LATE_FOR_STRONG:
+            return self._on_strong_key(address, failed)
         if self._clocks.is_question(address, failed.rid):
             # What has waited for this answer would have been refused alike.
             self._clocks.forget(address)

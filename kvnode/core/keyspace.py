@@ -31,10 +31,10 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.modes import strong_value
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import as_read, held_of, with_register
-from kvnode.protocol.messages import Condition, Error, Failed, Get, Got, Put
+from kvnode.protocol.messages import Error, Failed, Get, Got, Put
 from kvnode.protocol.redis.databases import split_key
-from kvnode.protocol.requests import EVENTUAL_KEY
-from kvnode.protocol.types import DEFAULT, EVENTUAL, STRONG, Address, Millis, Record
+from kvnode.protocol.requests import EVENTUAL_KEY, in_strong
+from kvnode.protocol.types import EVENTUAL, Address, Millis, Record
 
 
 class Keyspace:
@@ -119,15 +119,6 @@ class Keyspace:
             return refuse(local, client, ask, Error.UNAVAILABLE, text, "kvctl status")
         local.counters["mode_followed"] += 1
         return self._begin(client, anew(ask, deadline - local.now, local.steady, local.wall))
-
-
-def in_strong(ask: Get | Put) -> Get | Put:
-    """A request in mode `strong`. One that comes from there does not go back a second time."""
-    follow = ask.follow and not ask.force
-    if isinstance(ask, Get):
-        return replace(ask, mode=STRONG, r=DEFAULT, follow=follow, force=False)
-    condition = ask.condition or (Condition.MATCH if ask.context else Condition.NONE)
-    return replace(ask, mode=STRONG, condition=condition, follow=follow, force=False)
 
 
 def _convert(stored: bytes) -> str:

@@ -22,7 +22,7 @@ from kvnode import config
 from kvnode.core.cachewrites import cache_refusal
 from kvnode.core.databases import are_stored_keys
 from kvnode.core.diskfull import disk_problem, has_other_owner
-from kvnode.core.keyspace import Keyspace, in_strong
+from kvnode.core.keyspace import Keyspace
 from kvnode.core.registers.round import refuse
 from kvnode.core.registers.wiring import Registering
 from kvnode.core.requests.admission import Admission
@@ -34,6 +34,7 @@ from kvnode.core.tasks.scheduler import Tasks
 from kvnode.core.transactions.coordinator import Transactions
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Stale, Transact, Written
 from kvnode.protocol.redis.databases import TABLES_HEADER
+from kvnode.protocol.requests import in_strong
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.types import EVENTUAL, STRONG, Address, NodeId
 

@@ -25,7 +25,19 @@ from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.transactions import Transact
-from kvnode.protocol.types import EVENTUAL, LOCAL, Actor, Ballot, NodeId, Past, Time, Value, WireKey
+from kvnode.protocol.types import (
+    DEFAULT,
+    EVENTUAL,
+    LOCAL,
+    STRONG,
+    Actor,
+    Ballot,
+    NodeId,
+    Past,
+    Time,
+    Value,
+    WireKey,
+)
 from kvnode.protocol.wire import Blob, Condition, Count, Error, Rid, Text, Token, Wire
 
 AFTER_DEADLINE = "it came after its deadline, by this node's clock"
@@ -34,6 +46,8 @@ EVENTUAL_KEY = "the key has mode eventual, and this needs mode strong"
 """The message of the refusal that `kvctl convert` ends."""
 STOPPING = "the node is stopping: ask another one"
 """The message of the refusal after which a forwarder asks the next owner."""
+LATE_FOR_STRONG = "the key has mode strong, and another attempt may have been made in mode eventual"
+"""The message of the refusal after which a sender that still waits sends its write `to_register`."""
 HEDGING_PROTOCOL = 5
 """The member protocol that knows hedged writes, second rounds, announced stops and the quorum `local`."""
 
@@ -746,6 +760,20 @@ def safe_to_retry(ask: Get | Put) -> bool:
 def second_round(put: Put, unreplaced: bytes) -> Put:
     """A blind write that has been made in mode `eventual`, and is to replace these versions as well."""
     return replace(put, mode=EVENTUAL, replaces=unreplaced, retry=True, follow=True, force=True)
+
+
+def in_strong(ask: Get | Put) -> Get | Put:
+    """A request in mode `strong`. One that comes from there does not go back a second time."""
+    follow = ask.follow and not ask.force
+    if isinstance(ask, Get):
+        return replace(ask, mode=STRONG, r=DEFAULT, follow=follow, force=False)
+    condition = ask.condition or (Condition.MATCH if ask.context else Condition.NONE)
+    return replace(ask, mode=STRONG, condition=condition, follow=follow, force=False)
+
+
+def to_register(put: Put, *, maybe_applied: bool) -> Get | Put:
+    """A write without a mode whose sender has learned that the key is strong."""
+    return replace(in_strong(put), follow=False, force=True, retry=put.retry or maybe_applied)
 
 
 def wants_local(ask: Get | Put) -> bool:

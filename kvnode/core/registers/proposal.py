@@ -7,6 +7,7 @@ Never: sends anything.
     an eventual key     carry it on, and follow that mode            `state/modes.py`
     locked              carry it on, and wait                        `intents.py`
     condition fails     carry it on, and refuse                      `rules.py`
+    late, and no mode   refuse, so that its sender names the mode
     changes nothing     carry it on, and answer
     otherwise           the next version, with this write's id       `effect.py`
 """
@@ -36,6 +37,7 @@ from kvnode.core.state.modes import is_eventual
 from kvnode.protocol.messages import Error, Put
 from kvnode.protocol.redis.kinds import COLLECTIONS
 from kvnode.protocol.redis.pages import plain_bytes_max
+from kvnode.protocol.requests import LATE_FOR_STRONG
 from kvnode.protocol.transactions import ENDINGS, INTENT_WRITES
 from kvnode.protocol.types import Record
 
@@ -73,7 +75,15 @@ def proposal_for(local: Local, one: Round, current: Record) -> Record | Refusal:
     if ask.condition and (problem := strong_condition_problem(ask, current)):
         one.outcome = ConditionFailed(problem, final=bool(current) and names_one_version(ask))
         return current or Refusal(Error.CONFLICT, problem)
+    if ask.hedge_at and ask.follow and _may_be_made_in_eventual(local, ask):
+        return Refusal(Error.REFUSED, LATE_FOR_STRONG)
     return _next(local, one, ask, current, writes)
+
+
+def _may_be_made_in_eventual(local: Local, ask: Put) -> bool:
+    """Whether another attempt at a write without a mode may be over, and has left no id in the register."""
+    late = ask.retry or ask.hedge_at < local.steady
+    return late and ask.author != 0 and not ask.function and not local.caches.has(ask.key)
 
 
 def meets_eventual_key(one: Round, current: Record) -> bool:

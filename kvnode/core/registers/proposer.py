@@ -85,6 +85,7 @@ from kvnode.core.values.consensus import (
 )
 from kvnode.protocol.consensus import ProposeRegisters
 from kvnode.protocol.messages import Error, Get, Got, Put
+from kvnode.protocol.requests import LATE_FOR_STRONG
 from kvnode.protocol.transactions import SWAP
 from kvnode.protocol.types import (
     NO_BALLOT,
@@ -464,7 +465,8 @@ class Proposer:
         if one.thorough:
             return  # the next exchange finds its key again
         failed = one.failed(self._local, error, text, hint)
-        self._local.counters["failed_" + failed.error.name.lower()] += 1
+        if text != LATE_FOR_STRONG:
+            self._local.counters["failed_" + failed.error.name.lower()] += 1
         differ = failed.acked > 0 and not one.poll.enough
         if failed.maybe_applied or differ:  # some owners may have what others have not
             for node in one.poll.members:

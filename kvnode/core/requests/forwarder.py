@@ -29,9 +29,11 @@ from kvnode.protocol.ranking import HedgeDelay
 from kvnode.protocol.requests import (
     AFTER_DEADLINE,
     HEDGING_PROTOCOL,
+    LATE_FOR_STRONG,
     STOPPING,
     no_local_owner,
     second_round,
+    to_register,
     wants_local,
 )
 from kvnode.protocol.transactions import INTENT_WRITES
@@ -227,6 +229,8 @@ class Forwarder:
         peers = local.peers
         peers.served[sender] = request.sent
         if type(reply) is Failed:
+            if reply.message == LATE_FOR_STRONG and type(request.ask) is Put:
+                return self._on_strong_key(request, request.ask, sender, reply)
             return self._on_failure(request, reply)
         peers.hedges.answers += 1
         if request.attempts:
@@ -240,6 +244,19 @@ class Forwarder:
             request.tried = ()
             return self._attempt(request, sender)
         return local.outbox.send(request.client, replace(reply, rid=request.ask.rid))
+
+    def _on_strong_key(self, request: Forwarded, put: Put, owner: NodeId, failed: Failed) -> None:
+        """Send a write again in mode `strong`. A client that hedges does that itself, if it still waits."""
+        local = self._local
+        if request.attempts:
+            self._on_race_won(request, failed.rid)
+        maybe_applied = request.maybe_applied or failed.maybe_applied
+        if put.hedge_at or local.now >= request.deadline:
+            failed = replace(failed, rid=put.rid, maybe_applied=maybe_applied)
+            return local.outbox.send(request.client, failed)
+        request.ask = to_register(put, maybe_applied=maybe_applied)
+        request.tried = ()
+        return self._attempt(request, owner)
 
     def _on_race_won(self, request: Forwarded, winner: int) -> None:
         local = self._local

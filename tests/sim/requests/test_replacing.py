@@ -9,7 +9,7 @@ from kvctl.scenarios.sessions import SimSessions
 from kvnode import config
 from kvnode.protocol.authors import TO_BE_NAMED
 from kvnode.protocol.messages import Error, Get, Put
-from kvnode.protocol.requests import second_round
+from kvnode.protocol.requests import LATE_FOR_STRONG, second_round
 from kvnode.protocol.types import ALL, DEFAULT, EVENTUAL, MODES, QUORUM, STRONG
 from kvnode.sim.cases.calm import failed_calls, stale_values
 from kvnode.sim.cases.tables import in_force
@@ -218,3 +218,35 @@ def test_a_write_without_a_name_has_no_hedge_and_so_is_never_late(world):
     unnamed = replace(named(world, None, mode=STRONG), author=0, number=0, hedge_at=1)
     send(world, "n1", unnamed, function=b"SET", args=(b"new",), follow=True)
     assert shown(world) == [b"new"]
+
+
+@pytest.mark.parametrize("value", [b"late", None])
+@pytest.mark.parametrize("forwarded", [False, True])
+@pytest.mark.parametrize("is_hedge", [False, True])
+def test_an_attempt_that_outlasts_a_conversion_spares_the_strong_value(value, forwarded, is_hedge):
+    world = started(nodes=5)
+    owners = world.owners(KEY)
+    put = replace(named(world, value), follow=True)
+    assert send(world, owners[0], put, retry=not is_hedge).written
+    assert send(world, owners[0], named(world, b"later", "y", STRONG), force=True).written
+    world.run(30)
+    node = min(set(world.names) - set(owners)) if forwarded else owners[1]
+    hedge = {"retry": True, "hedge_at": world.wall_ms + 100} if is_hedge else {}
+    assert send(world, node, put, **hedge).result.message == LATE_FOR_STRONG
+    assert shown(world, mode="strong") == [b"later"]
+
+
+@pytest.mark.parametrize("forwarded", [False, True])
+def test_a_hedged_put_without_a_mode_reaches_a_strong_key(forwarded):
+    world = started(nodes=5)
+    owners, sessions = world.owners(KEY), SimSessions(world)
+    assert send(world, owners[0], named(world, b"old", "y", STRONG)).written
+    world.run(100)
+    delay(world, owners[0], *world.names, ms=1_500)
+    put, began = Put(1, KEY, b"new", DEFAULT, EVENTUAL, 2_000, follow=True), world.now_ms
+    if forwarded:
+        call = send(world, min(set(world.names) - set(owners)), put)
+    else:
+        call = world.wait(sessions.call(b"client", "", replace(put, author=TO_BE_NAMED)))
+    assert call.written.register and world.now_ms - began < 300
+    assert shown(world, mode="strong") == [b"new"]
