@@ -421,7 +421,8 @@ class Hints:
         others = [o for o in local.routes.sides(partition)[-1] if o != owner and o not in have]
         if local.me in others:
             return local.me
-        return next((o for o in others if o not in local.peers.avoided), None)
+        ranked = local.peers.ranked(tuple(others))
+        return next((o for o in ranked if o not in local.peers.avoided), None)
 
     @property
     def in_flight(self) -> int:
