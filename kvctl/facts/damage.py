@@ -29,7 +29,9 @@ def damage_text(report: NodeReport) -> str:
     if damage.rebuild_waits:
         return f"waits: {damage.rebuild_waits}"
     if damage.rebuilding:
-        return f"rebuilds its damaged table, {damage.rebuild_percent}% done ({damage.rebuilding})"
+        return (
+            f"is rebuilding its damaged table, {damage.rebuild_percent}% done ({damage.rebuilding})"
+        )
     if damage.lost_partitions:
         return (
             f"has lost the only copy of some keys in {tally(damage.lost_partitions, 'partition')}"
@@ -39,5 +41,5 @@ def damage_text(report: NodeReport) -> str:
         names = ", ".join(map(key_name, damage.stuck))
         return f"finds no safe copy of {names}" + (f" ({more} more are damaged)" if more else "")
     if damage.keys:
-        return f"repairs {tally(damage.keys, 'damaged key')} from the other owners"
+        return f"is repairing {tally(damage.keys, 'damaged key')} from the other owners"
     return ""

@@ -47,7 +47,7 @@ def _ends(report: NodeReport, peer: NodeId, partition: int, due_ms: int | None) 
     if view is not None and view.paused:
         return f"repair is paused on {report.id}: kvctl repair resume"
     if view is not None and any(e.partition == partition and e.peer == peer for e in view.active):
-        return f"{report.id} is bringing them to one"
+        return f"{report.id} is repairing them"
     if due_ms is None:
         return f"{report.id} compares them once it can reach {peer}"
     return f"{report.id} compares them " + (f"in {span(due_ms)}" if due_ms >= 1_000 else "now")
@@ -65,7 +65,7 @@ def why_differs(cluster: ClusterReport, partition: int) -> Why:
         if state == DOWN
     ]
     gone = [owner for owner in owners if owner in out]
-    text = f"{', '.join(owners)} do not hold the same in partition {partition}"
+    text = f"{', '.join(owners)} differ in partition {partition}"
     if gone:
         return Why(partition, text, f"they are compared once {', '.join(gone)} can be reached")
     return Why(partition, text, "a write is under way, or they notice it within seconds")

@@ -79,7 +79,7 @@ HELP = {
     "disk": "free space on its disk",
     "balance": "kvctl cluster plan",
     "messages": "kvctl events",
-    "addresses": "stop the stranger, or correct the name that leads to it",
+    "addresses": "stop the other node at that address, or correct the DNS name",
     "versions": "run the same release on all members",
     "keys": "put the right files on the nodes, and send each a SIGHUP",
     "sizes": RAISE_LIMIT,
@@ -125,6 +125,8 @@ class Finding(Struct, frozen=True):
     evidence: tuple[Evidence, ...] = ()
     effect: str = ""
     """What clients saw meanwhile."""
+    remark: bool = False
+    """Whether the detail is worth reading although the check passed."""
 
 
 def findings(
@@ -176,11 +178,18 @@ def modes(strays: Sequence[bytes], unseen: str = "", db: int = 0) -> Finding:
     """The rule that no strong key has a value of mode `eventual` beside it. This alone is judged by
     a scan. unseen: which keys that scan has left out.
     """
-    rest = f" (not looked at: {unseen})" if unseen else ""
+    rest = f" (not scanned: {unseen})" if unseen else ""
     if not strays:
-        return Finding("modes", OK, f"no strong key has a value of mode eventual beside it{rest}")
+        return Finding(
+            "modes",
+            OK,
+            f"no strong key was also written in mode eventual{rest}",
+            remark=bool(unseen),
+        )
     names = ", ".join(map(show, strays[:STRAYS_NAMED])) + ", ..." * (len(strays) > STRAYS_NAMED)
-    text = f"values or deletes of mode eventual stand beside {tally(len(strays), 'strong key')}: {names}{rest}"
+    text = (
+        f"writes in mode eventual conflict with {tally(len(strays), 'strong key')}: {names}{rest}"
+    )
     option = f" --db {db}" if db else ""
     return Finding("modes", WARN, text, suggest("kvctl convert {}" + option, strays[0]))
 
@@ -218,9 +227,9 @@ def _network(cluster: ClusterReport) -> Finding:
     quorums = of_cluster(cluster)
     if quorums.split:
         sides = "; ".join(quorums.side_texts)
-        return Finding("network", WARN, f"it is split: {sides}; {quorums.puts_text}")
+        return Finding("network", WARN, f"the network is split: {sides}; {quorums.puts_text}")
     if quorums.mixed:
-        return Finding("network", OK, "not judged while members speak different protocols")
+        return Finding("network", OK, "not checked while members speak different protocols")
     return Finding("network", OK, "all nodes that answer reach each other")
 
 
@@ -254,7 +263,7 @@ def _coverage(cluster: ClusterReport) -> Finding:
         return Finding("coverage", OK, f"all owners of all {ring.q} partitions answer")
     away = silent(cluster)
     nobody = sum(m == len(owners) for m, owners in zip(missing, ring.owners, strict=True))
-    text = f"{sum(map(bool, missing))} of {ring.q} partitions miss owners: {', '.join(away)}"
+    text = f"{sum(map(bool, missing))} of {ring.q} partitions have unreachable owners: {', '.join(away)}"
     if nobody:
         text += f"; no owner of {nobody} partitions answers"
     return Finding(
@@ -271,7 +280,7 @@ def _copies(cluster: ClusterReport) -> list[Finding]:
     fewest = min(map(len, ring.owners))
     text = f"after a forced removal, {short} of {ring.q} partitions have as few as {fewest} of {ring.n} copies"
     if not under_replicated(ring, entries_of(cluster)):
-        return [Finding("copies", OK, f"{text}; an operator has accepted that")]
+        return [Finding("copies", OK, f"{text}; an operator has accepted that", remark=True)]
     if len(ring.members) >= ring.n:
         return [Finding("copies", WARN, text, "kvctl cluster plan")]
     return [Finding("copies", WARN, text, "add nodes, or run: kvctl cluster accept-copies")]
@@ -280,7 +289,14 @@ def _copies(cluster: ClusterReport) -> list[Finding]:
 def _maintenance(cluster: ClusterReport) -> list[Finding]:
     """A reminder, because the mark does not expire."""
     if nodes := under_maintenance(cluster):
-        return [Finding("maintenance", OK, f"the autoscaler does not replace {', '.join(nodes)}")]
+        return [
+            Finding(
+                "maintenance",
+                OK,
+                f"the autoscaler does not replace {', '.join(nodes)}",
+                remark=True,
+            )
+        ]
     return []
 
 
@@ -317,7 +333,7 @@ def _hints(cluster: ClusterReport) -> Finding:
     """
     kept = held(cluster)
     if not kept:
-        return Finding("hints", OK, "no node that answers keeps a hint")
+        return Finding("hints", OK, "no pending hints")
     stuck = sorted({h.hints.owner for h in kept if not h.hints.reachable})
     count, taken = sum(h.hints.count for h in kept), size(sum(h.hints.bytes for h in kept))
     oldest = span(max(h.age_ms for h in kept))
@@ -337,12 +353,12 @@ def _clocks(cluster: ClusterReport) -> Finding:
 def _repair_age(cluster: ClusterReport) -> Finding:
     """How long ago a partition was last compared with another owner, at the worst."""
     if all(r.repair is None for r in reports_of(cluster)):
-        return Finding("repair age", OK, "no node that answers compares copies")
+        return Finding("repair age", OK, "no node reports on repair")
     age, node, never = max(_ages(cluster))
     state = OK if age < REPAIR_WARN_MS else WARN if age < REPAIR_FAIL_MS else FAIL
     text = f"every copy was compared in the last {span(age)} (longest ago on {node})"
     if never:
-        text = f"{node} compares its copies for the first time since {never}, {span(age)} ago"
+        text = f"{node} has not finished a repair pass since {never}, {span(age)} ago"
     paused = [r.id for r in reports_of(cluster) if r.repair is not None and r.repair.paused]
     if paused:
         return Finding(
@@ -373,10 +389,10 @@ def _missed(cluster: ClusterReport) -> Finding:
     """Copies that nodes know to be different, why, and when that is repaired."""
     missed = [r for r in reports_of(cluster) if r.needs_repair]
     if not missed:
-        return Finding("needs repair", OK, "no node knows of a copy that differs from its own")
+        return Finding("needs repair", OK, "no replicas are known to differ")
     told_by = ", ".join(f"{r.id} {r.needs_repair}" for r in missed)
     first = next(known(missed), None)
-    text = f"nodes know of copies that differ from theirs: {told_by}"
+    text = f"replicas known to differ, by node: {told_by}"
     return Finding("needs repair", WARN, f"{text}; {first}" if first is not None else text)
 
 
@@ -406,30 +422,29 @@ def _votes(cluster: ClusterReport) -> Finding:
         return Finding(
             "votes",
             WARN,
-            f"no ballots yet from {', '.join(lost)}, whose registers were lost; {way_out}",
+            f"cannot vote until lost strong keys are recovered: {', '.join(lost)}; {way_out}",
         )
-    holes = [f"{r.id} for {r.holes} keys" for r in reports_of(cluster) if r.holes]
+    holes = [f"{r.holes} on {r.id}" for r in reports_of(cluster) if r.holes]
     if holes:
-        text = (
-            f"no ballots from {', '.join(holes)}, whose registers it cannot read: it learns them "
-            f"from the other owners"
-        )
+        text = f"fetching damaged strong keys from replicas: {', '.join(holes)}"
         return Finding(
             "votes",
             WARN,
-            f"{text}. If most owners lost the same one: kvctl repair waive",
+            f"{text}. If most owners lost the same key: kvctl repair waive",
         )
     waived = [f"{r.id} in {r.waived} partitions" for r in reports_of(cluster) if r.waived]
-    what = "what lost disks held, maybe half of a transaction, was given up"
+    what = "an operator accepted data loss, which may include part of a transaction"
     given_up = f"; {what}: {', '.join(waived)}" if waived else ""
-    return Finding("votes", OK, f"every owner can vote in mode strong{given_up}")
+    return Finding(
+        "votes", OK, f"every owner can vote in mode strong{given_up}", remark=bool(waived)
+    )
 
 
 def _damage(cluster: ClusterReport) -> Finding:
     """Damaged rows and tables. A few rows that are being repaired are only a warning."""
     damaged = [report for report in reports_of(cluster) if damage_text(report)]
     if not damaged:
-        return Finding("damage", OK, "no node knows of a damaged row")
+        return Finding("damage", OK, "no damaged rows found")
     text = "; ".join(f"{report.id} {damage_text(report)}" for report in damaged)
     if any(map(needs_operator, damaged)):
         return Finding("damage", FAIL, f"{text}. {WAY_OUT}", "kvctl repair waive --dry-run")
@@ -440,11 +455,11 @@ def _disk(cluster: ClusterReport) -> Finding:
     reports = reports_of(cluster)
     full, short = [r for r in reports if r.disk_full], [r for r in reports if disk_is_short(r)]
     least = min(full or short or reports, key=lambda r: r.disk_free_bytes)
-    text = f"{size(least.disk_free_bytes)} free at the least ({least.id})"
+    text = f"{least.id} has the least free space, {size(least.disk_free_bytes)}"
     if full:
-        text = f"full, so no new data is taken: {', '.join(r.id for r in full)}; {text}"
+        text = f"full and refusing new data: {', '.join(r.id for r in full)}; {text}"
     elif short and least.disk_headroom_bytes:
-        text += f"; below {size(least.disk_headroom_bytes)} it takes no new data"
+        text += f"; below {size(least.disk_headroom_bytes)} it refuses new data"
     if tombstones := tombstones_text([least]):
         text += f"; {least.id} keeps {tombstones}"
     if (full or short) and has_many_tombstones(least):
@@ -457,7 +472,7 @@ def _balance(cluster: ClusterReport) -> Finding:
     ring = settled(cluster.ring)
     held, due = replicas(ring), shares(ring)
     counts = [held[node] for node in due] or [0]
-    text = f"{min(counts)}..{max(counts)} partitions a node" + " once the moves are done" * bool(
+    text = f"{min(counts)}..{max(counts)} partitions per node" + " once the moves are done" * bool(
         cluster.ring.moves
     )
     off = {node: held[node] for node, share in due.items() if abs(held[node] - share) > OFF_SHARE}
@@ -494,12 +509,12 @@ def _messages(cluster: ClusterReport) -> Finding:
     """
     found = [(r.id, one) for r in reports_of(cluster) for one in r.nonsense]
     if not found:
-        return Finding("messages", OK, "no node dropped a message lately for making no sense")
+        return Finding("messages", OK, "no malformed messages")
     node, worst = max(found, key=lambda pair: pair[1].count)
     more = f"; {len(found) - 1} more kinds, see kvctl events" if len(found) > 1 else ""
     text = (
-        f"{node} dropped {worst.count} of {worst.sender or 'clients'}, the last being "
-        f"{worst.what}{more}"
+        f"{node} dropped {tally(worst.count, 'malformed message')} from "
+        f"{worst.sender or 'clients'}; the latest: {worst.what}{more}"
     )
     return Finding("messages", WARN, text)
 
@@ -508,7 +523,7 @@ def _addresses(cluster: ClusterReport) -> Finding:
     """Whether each member's address leads to that member, for those that dial it."""
     if found := strangers(cluster):
         return Finding("addresses", FAIL, "; ".join(found))
-    return Finding("addresses", OK, "no stranger answers at the address of a member")
+    return Finding("addresses", OK, "no address conflicts")
 
 
 def _versions(cluster: ClusterReport) -> Finding:
@@ -535,7 +550,7 @@ def _settings(cluster: ClusterReport) -> Finding:
         return Finding("settings", OK, "no setting differs between the nodes that answer")
     text = "; ".join(f"{name} differs: {each}" for name, each in found.items())
     if found.keys().isdisjoint(MUST_AGREE + SHOULD_AGREE):
-        return Finding("settings", OK, f"{text}; that does no harm")
+        return Finding("settings", OK, f"{text}; that does no harm", remark=True)
     state = WARN if found.keys().isdisjoint(MUST_AGREE) else FAIL
     return Finding("settings", state, text, suggest("kvctl node config {}", cluster.asked))
 
@@ -550,7 +565,7 @@ def _keys(cluster: ClusterReport) -> Finding:
         for problem in key_problems(report):
             nodes.setdefault(problem, []).append(report.id)
     if not nodes:
-        return Finding("keys", OK, "no certificate ends soon, and no reload has failed")
+        return Finding("keys", OK, "no certificate expires soon, and no reload has failed")
     text = "; ".join(f"{' '.join(ids)}: {what}" for (_, what), ids in nodes.items())
     return Finding("keys", FAIL if any(locks_out for locks_out, _ in nodes) else WARN, text)
 
@@ -571,7 +586,7 @@ def _sizes(cluster: ClusterReport) -> Finding:
     """Writes of Redis and memcached clients that were too large. Libraries tend to hide that."""
     if text := oversized_text(reports_of(cluster)):
         return Finding("sizes", WARN, f"{text}; a cache may serve old values")
-    return Finding("sizes", OK, "no write was lately refused for its size")
+    return Finding("sizes", OK, "no recent write was too large")
 
 
 def _differing(values: Mapping[Any, object]) -> str:

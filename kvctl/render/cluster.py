@@ -265,25 +265,34 @@ def _status_row(cluster: ClusterReport, node: Object, report: NodeReport | None)
 WORDS = {OK: "ok", WARN: "degraded", FAIL: "critical"}
 
 
-def check_view(found: Sequence[Finding]) -> View:
-    """The view of `check`: the verdict, and a line for each rule, the worst first."""
+def check_view(found: Sequence[Finding], *, fold: bool = False) -> View:
+    """The view of `check`: the verdict, and a line for each rule, the worst first.
+
+    With `fold`, passed checks are only counted, unless they have something to remark.
+    """
     found = worst_first(found)
     rules: list[Object] = [
         {"rule": f.rule, "state": f.state, "detail": f.detail, "next": f.next or None}
         for f in found
     ]
     rows = tuple((f.state, f.rule, show(f.detail), show(f.next) or "-") for f in found)
-    lines = [summary(found)]
-    for f in found:
-        lines.append(f"[{f.state}] {f.rule}: {show(f.detail)}")
-        lines += [f"       next: {show(f.next)}"] * bool(f.next)
+    unfolded = [f for f in found if f.state != OK or f.remark]
+    brief = [summary(found), *map(_finding_text, unfolded)]
+    if folded := len(found) - len(unfolded):
+        brief.append(f"{tally(folded, 'passed check')} not shown: kvctl check -o wide")
     return View(
         command="check",
         data={"verdict": WORDS[verdict(found)], "rules": rules},
         table=Table(("STATE", "RULE", "DETAIL", "NEXT"), rows),
         lines=rules,
-        text="\n".join(lines),
+        text="\n".join([summary(found), *map(_finding_text, found)]),
+        brief="\n".join(brief) if fold else None,
     )
+
+
+def _finding_text(finding: Finding) -> str:
+    line = f"[{finding.state}] {finding.rule}: {show(finding.detail)}"
+    return f"{line}\n       next: {show(finding.next)}" if finding.next else line
 
 
 def check_lines(found: Sequence[Finding]) -> str:
@@ -298,10 +307,10 @@ def summary(found: Sequence[Finding]) -> str:
     """The verdict in a few words."""
     counts = Counter(f.state for f in found)
     if counts[OK] == len(found):
-        return f"healthy: all {len(found)} rules hold"
+        return f"healthy: all {len(found)} checks passed"
     parts = [f"{counts[FAIL]} failed"] * bool(counts[FAIL])
     parts += [tally(counts[WARN], "warning")] * bool(counts[WARN])
-    return f"{WORDS[verdict(found)].upper()}: {', '.join(parts)}, {counts[OK]} of {len(found)} rules hold"
+    return f"{WORDS[verdict(found)].upper()}: {', '.join(parts)}, {counts[OK]} of {len(found)} checks passed"
 
 
 def exit_of(found: Sequence[Finding]) -> int:

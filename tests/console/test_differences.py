@@ -76,7 +76,7 @@ async def test_the_console_says_why_a_partition_differs_and_when_that_ends() -> 
     [
         (noted(0), "n1 compares them now"),
         (noted(None), "n1 compares them once it can reach n3"),
-        (noted(0, active=(exchange(0, N3),)), "n1 is bringing them to one"),
+        (noted(0, active=(exchange(0, N3),)), "n1 is repairing them"),
         (noted(0, paused=True), "repair is paused on n1: kvctl repair resume"),
         (Differing(), "a write is under way, or they notice it within seconds"),
     ],

@@ -6,6 +6,7 @@ anything.
 
 from __future__ import annotations
 
+import sys
 import time
 from typing import TYPE_CHECKING, Annotated
 
@@ -47,14 +48,15 @@ def check(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
     """Run the health checks. Exits with 0, 10 (degraded) or 11 (critical)."""
     from kvctl.render.cluster import check_lines, check_view, exit_of
 
+    fold = sys.stdout.isatty()
     if watch:
-        return shown(ctl, lambda: check_view(_findings(ctl)), watch, every)
+        return shown(ctl, lambda: check_view(_findings(ctl), fold=fold), watch, every)
     found = _findings(ctl)
     if ctl.piped_by_default:
         # Scripts read these lines: there is one for each rule.
         print(check_lines(found))
     else:
-        ctl.show(check_view(found))
+        ctl.show(check_view(found, fold=fold))
     if exit_of(found):
         raise typer.Exit(exit_of(found))
     return None

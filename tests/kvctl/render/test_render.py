@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from kvctl import output
 from kvctl.client.items import Item, Written
+from kvctl.facts.rules import OK, WARN, Finding
 from kvctl.output import Table, View, aligned, escape, show, to_json, utc, word
 from kvctl.render import cluster as render_cluster
 from kvctl.render import keys as render
@@ -404,3 +405,20 @@ def test_views_are_json_already() -> None:
         render.get_view(item(b"a")),
     ):
         assert msgspec.json.decode(to_json(view.data))
+
+
+def test_check_folds_passed_rules_unless_they_have_a_remark() -> None:
+    found = [
+        Finding("hints", OK, "no pending hints"),
+        Finding("maintenance", OK, "n2 is marked", remark=True),
+        Finding("members", WARN, "n3 down", "kvctl node start n3"),
+    ]
+    view = render_cluster.check_view(found, fold=True)
+    assert view.brief is not None and view.brief.splitlines()[1:] == [
+        "[WARN] members: n3 down",
+        "       next: kvctl node start n3",
+        "[OK] maintenance: n2 is marked",
+        "1 passed check not shown: kvctl check -o wide",
+    ]
+    assert view.text is not None and "[OK] hints" in view.text
+    assert render_cluster.check_view(found).brief is None

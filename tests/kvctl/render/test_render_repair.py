@@ -268,9 +268,7 @@ def test_of_a_partition_that_differs_it_is_said_why_and_what_ends_it() -> None:
     cases = {
         "once it can reach n3": msgspec.structs.replace(knows, differences=(away,)),
         "kvctl repair resume": paused,
-        "bringing them to one": msgspec.structs.replace(
-            knows, repair=repair(active=(exchange(5, N3),))
-        ),
+        "repairing them": msgspec.structs.replace(knows, repair=repair(active=(exchange(5, N3),))),
     }
     for words, one in cases.items():
         view = partition_view(cluster(one, report(N2, roots=roots()), other), 5)
@@ -339,7 +337,7 @@ def test_a_node_that_never_compared_is_judged_by_its_uptime_and_a_pause_is_told(
     changed = report(N2, repair=repair(oldest_ms=0, since_ms=WALL - 5000), uptime_ms=REPAIR_FAIL_MS)
     assert rule(cluster(report(N1), changed, report(N3)), "repair age") == (
         "OK",
-        "n2 compares its copies for the first time since its owners changed, 5s ago",
+        "n2 has not finished a repair pass since its owners changed, 5s ago",
     )
     paused = report(N2, repair=repair(paused=True))
     assert rule(cluster(report(N1), paused, report(N3)), "repair age") == (
@@ -371,4 +369,4 @@ def test_who_casts_no_ballots_is_a_warning_with_the_way_out_and_what_was_given_u
         "every owner can vote in mode strong",
     )
     state, detail = rule(cluster(report(N1), report(N2, waived=3), report(N3)), "votes")
-    assert state == "OK" and detail.endswith("given up: n2 in 3 partitions")
+    assert state == "OK" and detail.endswith("a transaction: n2 in 3 partitions")
