@@ -28,6 +28,7 @@ socket.
     faults.py       faults that someone orders inside a node
     tomlfile.py     the reader of every TOML file, of nodes and of kvctl
     activity.py     sampling of hot keys, slow requests and clients
+    history.py      measurements of the process, its links and its clients; their history
     textfile.py     the encoding of a text file, by its first bytes
 
 Code reads all of them as `config.NAME`; the tests and the planted bugs change them there. How long
@@ -43,6 +44,7 @@ from kvnode.config.collections import *
 from kvnode.config.faults import *
 from kvnode.config.fronts import *
 from kvnode.config.healing import *
+from kvnode.config.history import *
 from kvnode.config.liveness import *
 from kvnode.config.notifications import *
 from kvnode.config.registers import *

@@ -57,6 +57,7 @@ from kvnode.core.values.hashtree import span_of
 from kvnode.protocol import messages as m
 from kvnode.protocol.activity import AskActivity, AskHotKeys
 from kvnode.protocol.counts import DOOR_PREFIX
+from kvnode.protocol.history import AskHistory, AskWholeHistory
 from kvnode.protocol.ring import Member, Partition, Ring
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
 
@@ -294,6 +295,8 @@ class Node:
             from_client(m.Status, self._observer.on_status),
             from_client(AskHotKeys, self._observer.on_activity),
             from_client(AskActivity, self._observer.on_activity),
+            from_client(AskHistory, self._observer.on_history),
+            from_client(AskWholeHistory, self._observer.on_history),
             from_client(m.Events, self._observer.on_events),
             from_client(m.DeliverHints, self.hints.on_deliver),
             from_client(m.DropHints, self.hints.on_drop),

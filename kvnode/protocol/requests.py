@@ -19,6 +19,7 @@ from kvnode.protocol.annotations import Annotate, LockScaling
 from kvnode.protocol.backup.restores import RestoreRequest, RestoreState
 from kvnode.protocol.backup.snapshots import SnapshotReply, SnapshotRequest
 from kvnode.protocol.faults import FaultList, HealFault, ListFaults, SetFault
+from kvnode.protocol.history import AskHistory, AskWholeHistory, HistoryRows
 from kvnode.protocol.notifications import KeysChanged, WatchKeys
 from kvnode.protocol.redis.databases import Database
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
@@ -444,6 +445,8 @@ class Welcome(Wire, frozen=True, tag=20):
     """Whether it has ever stored a large collection or a stream."""
     hedges: bool = False
     """Whether a put that it is sent may be hedged."""
+    history: bool = False
+    """Whether it knows `AskHistory`."""
 
 
 class Answer(Struct, frozen=True, array_like=True, gc=False):
@@ -702,6 +705,8 @@ ClientRequest: TypeAlias = (
     | Events
     | AskHotKeys
     | AskActivity
+    | AskHistory
+    | AskWholeHistory
     | DeliverHints
     | DropHints
     | ThrottleHints
@@ -736,6 +741,7 @@ ClientReply: TypeAlias = (
     | ClusterReport
     | EventList
     | ActivityReport
+    | HistoryRows
     | Done
     | FaultList
     | StagedNow

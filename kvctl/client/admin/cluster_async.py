@@ -7,6 +7,7 @@ from functools import partial
 from typing import TypeAlias, TypeVar
 
 from kvctl.client import requests
+from kvctl.client.admin.history import ClusterHistory, cluster_history
 from kvctl.client.call import Budget, Call, Outcome
 from kvctl.client.clocks import monotonic
 from kvctl.client.errors import Conflict, KvError, Refused
@@ -17,6 +18,7 @@ from kvctl.client.space import must_fit, require_space
 from kvnode import config
 from kvnode.protocol import requests as m
 from kvnode.protocol.authors import Author
+from kvnode.protocol.history import AskHistory, AskWholeHistory
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NodeId
 
@@ -177,6 +179,29 @@ class AsyncAdmin:
             for e in outcome.events
         ]
         return sorted(events, key=lambda e: (e.wall_ms, e.node, e.number))
+
+    async def history(
+        self,
+        since_ms: int,
+        until_ms: int | None = None,
+        *,
+        step_s: int = 0,
+        nodes: Iterable[str] | None = None,
+        timeout: float = 2.0,
+    ) -> ClusterHistory:
+        """The samples, starts, events and slow requests that the nodes have kept of this wall time.
+
+        Samples last 2, 30 or 300 s: the shortest that is at least `step_s`, and of which there are
+        at most 1,000. Raises `Refused` if all nodes refuse.
+        """
+        until_ms = 1 << 62 if until_ms is None else until_ms
+        span = max(0, int(since_ms)), max(0, int(until_ms)), max(0, int(step_s))
+        hellos = await self.ask_each(lambda rid, _: m.Hello(rid), nodes, timeout / 2)
+        able = [n for n, hello in hellos.items() if isinstance(hello, m.Welcome) and hello.history]
+        whole = await self.ask_each(lambda rid, _: AskWholeHistory(rid, *span), able, timeout)
+        denied = [node for node, answer in whole.items() if isinstance(answer, Refused)]
+        public = await self.ask_each(lambda rid, _: AskHistory(rid, *span), denied, timeout)
+        return cluster_history(hellos | whole | public, restricted=bool(denied))
 
     async def ring(self) -> Ring:
         """The ring by which this client routes its requests."""

@@ -21,6 +21,7 @@ from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import digest_of
 from kvnode.protocol.activity import AskActivity, AskHotKeys
 from kvnode.protocol.histogram import Histogram
+from kvnode.protocol.history import AskHistory, HistoryRows
 from kvnode.protocol.messages import (
     ClusterReport,
     Error,
@@ -111,6 +112,7 @@ class Observer:
             watches=True,
             has_pages=local.paged_keys.stored,
             hedges=local.protocol >= HEDGING_PROTOCOL,
+            history=True,
         )
         local.outbox.send(client, welcome)
 
@@ -248,6 +250,12 @@ class Observer:
         """Tell what this node has sampled of its clients' requests."""
         local = self._local
         local.outbox.send(client, local.activity.report(ask, local.routes.partition))
+
+    def on_history(self, client: Address, ask: AskHistory) -> None:
+        """Only the shell can keep a history."""
+        local = self._local
+        rows = HistoryRows(ask.rid, local.cluster_wall, ask.step_s, problem="it keeps no history")
+        local.outbox.send(client, rows)
 
     def on_events(self, client: Address, ask: Events) -> None:
         """What happened here."""
