@@ -17,8 +17,8 @@ GROUPS = {
         "shell": "programs.shell",
     },
     "Inspect": {
-        "status": "nodes.status", "check": "nodes.status", "explain": "keys.values",
-        "why": "keys.why", "activity": "programs.activity",
+        "status": "nodes.status", "check": "nodes.status", "diagnose": "nodes.status",
+        "explain": "keys.values", "why": "keys.why", "activity": "programs.activity",
         "node": "nodes.node", "ring": "nodes.ring", "hints": "nodes.hints",
         "repair": "nodes.repair", "events": "nodes.events", "dashboard": "programs.dashboard",
         "serve": "programs.serve", "report": "programs.report",

@@ -4,6 +4,7 @@ share them.
 health.py        who is up, by what all nodes say of each other. Read this first
 quorums.py       which partitions can be read and written, on which side of a split
 rules.py         the rules of `kvctl check`
+diagnosis/       the rules that judge the nodes' history: `kvctl diagnose`, and the notes of `check`
 evidence.py      the measurements that a finding rests on
 advice.py        what to do next where kvctl did not start the nodes
 thresholds.py    from where on a figure deserves a warning; the console uses them, too

@@ -1,6 +1,7 @@
 """What `kvctl` does to a running cluster, apart from reading and writing keys.
 
 look.py         a look at the whole cluster, on every side of a split. Read this first
+diagnose.py     fetches the nodes' history, and has it judged
 replicas.py     the copies of one key, on every side of a split
 tables.py       the tables and items of DynamoDB clients
 modes.py        the scan for keys that have values of two modes

@@ -6,6 +6,7 @@ explain.py    where a key lives and what each copy holds; `register.py` is its p
 why.py        the same copies as sentences with their evidence; `dots.py` names versions for both
 vectors.py    two vector clocks, entry by entry
 cluster.py    status, check, nodes, events
+diagnosis.py  findings with their evidence
 node.py       one node: info and stats
 liveness.py   which node sees which
 repair.py     hints and anti-entropy

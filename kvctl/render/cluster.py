@@ -29,6 +29,7 @@ from kvctl.facts.shape import known, progress, progress_text
 from kvctl.facts.tombstones import tombstones_text
 from kvctl.local.faultlog import Fault
 from kvctl.output import Object, Table, View, show, suggest, tally, utc
+from kvctl.render.diagnosis import finding_object, headline
 from kvctl.render.shape import progress_json
 from kvnode.protocol.histogram import coarse_counts
 from kvnode.protocol.reports import DoorView, NodeReport
@@ -265,8 +266,10 @@ def _status_row(cluster: ClusterReport, node: Object, report: NodeReport | None)
 WORDS = {OK: "ok", WARN: "degraded", FAIL: "critical"}
 
 
-def check_view(found: Sequence[Finding], *, fold: bool = False) -> View:
-    """The view of `check`: the verdict, and a line for each rule, the worst first.
+def check_view(
+    found: Sequence[Finding], notes: Sequence[Finding] = (), *, fold: bool = False
+) -> View:
+    """The view of `check`: the verdict, and a line for each rule and note, the worst first.
 
     With `fold`, passed checks are only counted, unless they have something to remark.
     """
@@ -276,22 +279,30 @@ def check_view(found: Sequence[Finding], *, fold: bool = False) -> View:
         for f in found
     ]
     rows = tuple((f.state, f.rule, show(f.detail), show(f.next) or "-") for f in found)
-    unfolded = [f for f in found if f.state != OK or f.remark]
-    brief = [summary(found), *map(_finding_text, unfolded)]
-    if folded := len(found) - len(unfolded):
+    title = summary(found)
+    if notes:
+        title += f"; {tally(len(notes), 'note')}, which kvctl diagnose explains"
+    listed = worst_first([*found, *notes])
+    unfolded = [f for f in listed if f.state != OK or f.remark]
+    brief = [title, *map(_finding_text, unfolded)]
+    if folded := len(listed) - len(unfolded):
         brief.append(f"{tally(folded, 'passed check')} not shown: kvctl check -o wide")
     return View(
         command="check",
-        data={"verdict": WORDS[verdict(found)], "rules": rules},
+        data={
+            "verdict": WORDS[verdict(found)],
+            "rules": rules,
+            "notes": [finding_object(note) for note in notes],
+        },
         table=Table(("STATE", "RULE", "DETAIL", "NEXT"), rows),
         lines=rules,
-        text="\n".join([summary(found), *map(_finding_text, found)]),
+        text="\n".join([title, *map(_finding_text, listed)]),
         brief="\n".join(brief) if fold else None,
     )
 
 
 def _finding_text(finding: Finding) -> str:
-    line = f"[{finding.state}] {finding.rule}: {show(finding.detail)}"
+    line = headline(finding)
     return f"{line}\n       next: {show(finding.next)}" if finding.next else line
 
 

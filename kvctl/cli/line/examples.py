@@ -112,6 +112,10 @@ EXAMPLES = {
         kvctl check
         kvctl check -o json
     """,
+    "diagnose": """
+        kvctl diagnose
+        kvctl diagnose --since 1d -o json
+    """,
     "wait": """
         kvctl wait converged
         kvctl wait ring-ready --timeout 5m

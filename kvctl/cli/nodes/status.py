@@ -1,4 +1,4 @@
-"""The commands that tell of the whole cluster: status, check and wait.
+"""The commands that tell of the whole cluster: status, check, diagnose and wait.
 
 Promises: every address is asked, so that no node's opinion stands for the whole. Never: changes
 anything.
@@ -14,12 +14,13 @@ import typer
 
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.watching import EVERY, Every, Watch, shown
-from kvctl.cli.line.words import Usage, seconds
+from kvctl.cli.line.words import Usage, moment_ms, seconds
 from kvctl.cli.nodes.localcluster import ended_nodes, local_cluster, process_faults
 from kvctl.client.errors import KvError
 from kvctl.effects import Reads
 
 if TYPE_CHECKING:
+    from kvctl.facts.diagnosis.causes import Diagnosis
     from kvctl.facts.rules import Finding
     from kvctl.output import Object
 
@@ -34,6 +35,7 @@ def register(app: typer.Typer) -> None:
     """Add these commands."""
     command(app, Reads())(status)
     command(app, Reads())(check)
+    command(app, Reads())(diagnose)
     command(app, Reads())(wait)
 
 
@@ -47,27 +49,81 @@ def status(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
 def check(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
     """Run the health checks. Exits with 0, 10 (degraded) or 11 (critical)."""
     from kvctl.render.cluster import check_lines, check_view, exit_of
+    from kvctl.render.diagnosis import headline
 
     fold = sys.stdout.isatty()
     if watch:
-        return shown(ctl, lambda: check_view(_findings(ctl), fold=fold), watch, every)
-    found = _findings(ctl)
+        return shown(ctl, lambda: check_view(*_checked(ctl), fold=fold), watch, every)
+    found, notes = _checked(ctl)
     if ctl.piped_by_default:
         # Scripts read these lines: there is one for each rule.
-        print(check_lines(found))
+        print(check_lines(found), flush=True)
+        for note in notes:
+            ctl.note(headline(note))
     else:
-        ctl.show(check_view(found, fold=fold))
+        ctl.show(check_view(found, notes, fold=fold))
     if exit_of(found):
         raise typer.Exit(exit_of(found))
     return None
 
 
-def _findings(ctl: Ctl) -> list[Finding]:
+def _checked(ctl: Ctl) -> tuple[list[Finding], list[Finding]]:
+    from kvctl.operate.diagnose import RECENT_S
+
+    found, diagnosis = _findings(ctl, RECENT_S)
+    return found, diagnosis.notes
+
+
+def _findings(
+    ctl: Ctl, since_s: float, until_ms: int | None = None
+) -> tuple[list[Finding], Diagnosis]:
+    """What the rules find in the present state, and in the history."""
+    from kvctl.facts.health import silent
     from kvctl.facts.rules import findings
+    from kvctl.operate.diagnose import diagnose
     from kvctl.operate.modes import check_modes
 
-    found = findings(ctl.look(), ended_nodes(ctl), local=local_cluster(ctl) is not None)
-    return [*found, check_modes(ctl.client())]
+    cluster = ctl.look()
+    client = ctl.client()
+    local = local_cluster(ctl) is not None
+    found = [*findings(cluster, ended_nodes(ctl), local=local), check_modes(client)]
+    return found, diagnose(client, since_s, until_ms=until_ms, silent=silent(cluster), local=local)
+
+
+def diagnose(
+    ctl: Ctl,
+    since: Annotated[
+        str, typer.Option("--since", metavar="TIME", help="How far to look back. Nodes keep a day.")
+    ] = "15m",
+    until: Annotated[
+        str | None,
+        typer.Option(
+            "--until",
+            metavar="TIME",
+            help="Look back from this time: 2030-01-31T14:05Z, or 2h ago as 2h.",
+        ),
+    ] = None,
+) -> None:
+    """Say what is or was wrong, and what to do next."""
+    from kvctl.facts.diagnosis.causes import most_important_first
+    from kvctl.render.diagnosis import diagnosis_view
+
+    since_s = seconds(since)
+    if since_s < 1:
+        raise Usage(f"--since must be at least 1s, not {since!r}")
+    until_ms = None if until is None else moment_ms(until)
+    if until_ms is not None and not 0 < until_ms <= (time.time() + since_s) * 1_000:
+        raise Usage(f"--until must be between 1970 and now, not {until!r}")
+    present, diagnosis = _findings(ctl, since_s, until_ms)
+    found = most_important_first(present, diagnosis.notes) if until is None else diagnosis.notes
+    view = diagnosis_view(found, diagnosis)
+    if ctl.piped_by_default:
+        print(view.text)
+        return
+    ctl.show(view)
+    if ctl.form not in ("table", "wide", "json", "yaml"):
+        for text in diagnosis.unseen:
+            ctl.note(f"not seen: {text}")
 
 
 def wait(

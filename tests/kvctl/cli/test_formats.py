@@ -50,6 +50,7 @@ RUNS = {
     "down": "--wipe --dry-run",
     "status": "",
     "check": "",
+    "diagnose": "",
     "wait": "ring-ready",
     "events": "",
     "autoscale": "--min 3 --max 9 --high-bytes 1GB",

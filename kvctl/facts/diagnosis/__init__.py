@@ -1,0 +1,11 @@
+"""The rules of the health list that judge the nodes' history. Pure. They never see injected faults.
+
+causes.py    the table of rules, which explains which, and the order of findings. Read this first
+timeline.py  the samples of all nodes, and the episodes in which a condition held
+machines.py  restarts, stalled processes, slow disks and filling disks
+links.py     slow and lossy links
+load.py      overload, contended keys and background work
+clients.py   expensive clients, clients that get errors, mass deletes and expiry
+summaries.py which summaries of a long history deserve a look at their samples
+wording.py   times, durations and names in sentences
+"""

@@ -1,0 +1,199 @@
+"""The table of the rules that judge history, and the order of their findings.
+
+Promises: a cause comes before its symptoms. An incident that another one explains is not dropped: it
+becomes a line of that one's evidence.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
+from typing import NamedTuple
+
+from msgspec import Struct
+
+from kvctl.client.admin.history import ClusterHistory
+from kvctl.facts.advice import elsewhere
+from kvctl.facts.diagnosis import clients, links, load, machines
+from kvctl.facts.diagnosis.timeline import Episode, Incident, Timeline, latency_ms
+from kvctl.facts.diagnosis.wording import clock, duration
+from kvctl.facts.evidence import Evidence
+from kvctl.facts.health import span
+from kvctl.facts.rules import FAIL, NOBODY, NOTE, WARN, Finding
+from kvctl.output import show, tally
+
+RECENT_MS = 60_000
+"""An incident that has just ended ranks with those that last."""
+SYMPTOM_SLACK_MS = 5_000
+"""A symptom may begin and end so much outside its cause."""
+REPEATS_SHOWN = 3
+GAP_MS = 15_000
+"""A longer time without samples is reported."""
+AFTEREFFECTS = ("hints", "needs repair", "recovering", "votes")
+"""The warnings of `rules.py` that follow an incident, and mostly end by themselves."""
+
+
+class HistoryRule(NamedTuple):
+    """One rule. Its thresholds and its words are beside its function."""
+
+    name: str
+    find: Callable[[Timeline], Iterable[Incident]]
+    explained_by: tuple[str, ...] = ()
+    """Earlier rules whose incidents can cause this one."""
+
+
+OUTAGES = ("restart loop", "crash", "stalled process", "bad link")
+"""These can make a node look down."""
+MACHINES = (*OUTAGES, "slow disk")
+RULES = (
+    HistoryRule("restart loop", machines.restart_loops),
+    HistoryRule("crash", machines.crashes),
+    HistoryRule("stalled process", machines.stalled_processes),
+    HistoryRule("bad link", links.bad_links),
+    HistoryRule("slow disk", machines.slow_disks),
+    HistoryRule("filling disk", machines.filling_disks),
+    HistoryRule("mass removal", clients.mass_removals),
+    HistoryRule("contended key", load.contended_keys, MACHINES),
+    HistoryRule(
+        "expensive client", clients.expensive_clients, (*MACHINES, "mass removal", "contended key")
+    ),
+    HistoryRule(
+        "overload", load.overloads, ("stalled process", "contended key", "expensive client")
+    ),
+    HistoryRule(
+        "background work",
+        load.background_work,
+        (*MACHINES, "mass removal", "contended key", "expensive client", "overload"),
+    ),
+    HistoryRule("client errors", clients.client_errors, (*MACHINES, "contended key", "overload")),
+)
+"""The most important first."""
+
+
+class Diagnosis(Struct, frozen=True):
+    """What the history of a stretch of time shows."""
+
+    since_ms: int
+    until_ms: int
+    notes: list[Finding]
+    unseen: list[str]
+    """What could not be judged, and why."""
+
+
+class RootCause(NamedTuple):
+    """An incident that no other one explains, and those that it explains."""
+
+    rule: str
+    incident: Incident
+    symptoms: list[Incident]
+
+
+def notes(
+    history: ClusterHistory, racks: Mapping[str, str] = NOBODY, *, local: bool = True
+) -> list[Finding]:
+    """Apply all rules. The most important finding comes first. `local` is as for `rules.findings`."""
+    timeline = Timeline(history, racks)
+    repeats: defaultdict[object, list[RootCause]] = defaultdict(list)
+    for cause in _root_causes(timeline):
+        repeats[cause.rule, cause.incident.subjects].append(cause)
+    found = []
+    for causes in repeats.values():
+        *earlier, latest = sorted(causes, key=lambda cause: cause.incident.episode.ended_ms)
+        earlier.sort(key=lambda cause: -cause.incident.episode.length_ms)
+        for cause in [latest, *earlier][:REPEATS_SHOWN]:
+            found.append(_finding(timeline, cause, len(causes), local=local))
+    now_ms = timeline.now_ms
+    return sorted(found, key=lambda note: now_ms - (note.ended_ms or now_ms) > RECENT_MS)
+
+
+def most_important_first(present: Sequence[Finding], noted: Sequence[Finding]) -> list[Finding]:
+    """Put the failures and warnings of `rules.findings` among the notes."""
+    warnings = [finding for finding in present if finding.state == WARN]
+    outages = [note for note in noted if note.rule in OUTAGES and note.ended_ms is None]
+    return [
+        *(finding for finding in present if finding.state == FAIL),
+        *outages,
+        *(warning for warning in warnings if warning.rule not in AFTEREFFECTS),
+        *(note for note in noted if note not in outages),
+        *(warning for warning in warnings if warning.rule in AFTEREFFECTS),
+    ]
+
+
+def unseen(history: ClusterHistory, since_ms: int, until_ms: int) -> Iterator[str]:
+    """What the history does not show."""
+    for node, why in sorted(history.missing.items()):
+        yield f"{show(node)} {show(why)}, so its disk, process and clients were not judged"
+    if history.restricted:
+        yield "the cost, errors and deletes of each client need the role admin"
+    for node, kept in sorted(history.nodes.items()):
+        if kept.problem:
+            yield f"{show(node)}: {show(kept.problem)}"
+        covered = [(sample.since_ms, sample.until_ms) for sample in kept.samples]
+        edges = [(0, since_ms), *covered, (min(until_ms, kept.wall_ms), 0)]
+        gaps = [(end, start) for (_, end), (start, _) in pairwise(edges) if start - end > GAP_MS]
+        if gaps:
+            began, ended = max(gaps, key=lambda gap: gap[1] - gap[0])
+            more = f", and {tally(len(gaps) - 1, 'shorter gap')}" if len(gaps) > 1 else ""
+            yield (
+                f"{show(node)} has no history for the {span(ended - began)} "
+                f"before {clock(ended, kept.wall_ms)} UTC{more}"
+            )
+
+
+def _root_causes(timeline: Timeline) -> list[RootCause]:
+    causes: list[RootCause] = []
+    for rule in RULES:
+        possible = [cause for cause in causes if cause.rule in rule.explained_by]
+        for incident in rule.find(timeline):
+            for cause in possible:
+                if _covers(cause.incident.episode, incident.episode):
+                    cause.symptoms.append(incident)
+                    break
+            else:
+                causes.append(RootCause(rule.name, incident, []))
+    return causes
+
+
+def _covers(cause: Episode, symptom: Episode) -> bool:
+    if symptom.began_ms < cause.began_ms - SYMPTOM_SLACK_MS:
+        return False
+    if symptom.length_ms < cause.length_ms / 4:  # Most of the time, the cause had no such effect.
+        return False
+    return cause.ongoing or symptom.ended_ms <= cause.ended_ms + SYMPTOM_SLACK_MS
+
+
+def _finding(timeline: Timeline, cause: RootCause, times: int, *, local: bool) -> Finding:
+    incident = cause.incident
+    episode = incident.episode
+    evidence = list(incident.evidence)
+    evidence += [Evidence(f"probably as a result, {each.sentence}") for each in cause.symptoms]
+    if times > 1:
+        evidence.append(Evidence(f"this is one of {times} such incidents"))
+    return Finding(
+        rule=cause.rule,
+        state=NOTE,
+        detail=f"{incident.sentence}, {timeline.when(episode)}",
+        next=incident.next if local else elsewhere(incident.next),
+        subjects=incident.subjects,
+        began_ms=episode.began_ms,
+        ended_ms=None if episode.ongoing else episode.ended_ms,
+        evidence=tuple(evidence),
+        effect="; ".join(filter(None, (incident.effect, _effect(timeline, episode)))),
+    )
+
+
+def _effect(timeline: Timeline, episode: Episode) -> str:
+    """What the nodes measured of all clients meanwhile."""
+    samples = timeline.during(episode)
+    requests = sum(sample.requests for sample in samples)
+    if not requests:
+        return "no request reached the nodes"
+    text = (
+        f"{sum(sample.errors for sample in samples):,} of {tally(requests, 'request')} got an error"
+    )
+    if p99_ms := latency_ms(samples, 99):
+        text += f"; p99 latency in the nodes was {duration(p99_ms)}"
+        if usual_ms := latency_ms(timeline.around(episode), 99):
+            text += f", against {duration(usual_ms)} at other times"
+    return text

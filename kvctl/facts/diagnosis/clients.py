@@ -1,0 +1,225 @@
+"""The rules about what clients do: costly commands, commands that fail, and mass deletes or expiry.
+
+Without the role `admin` the samples have no clients. Then only the loss of keys is found.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator
+
+from kvctl.facts.diagnosis.timeline import Episode, Hit, Incident, Timeline, added, typical
+from kvctl.facts.diagnosis.wording import (
+    client_name,
+    client_text,
+    duration,
+    listed,
+    percent,
+    ranked,
+)
+from kvctl.facts.evidence import Evidence, TimeSeries
+from kvctl.output import show, size, tally
+from kvnode.protocol.activity import ClientLabel
+from kvnode.protocol.measurements import OTHER_CLIENTS, ClientFigures, NodeSample
+
+COSTLY_MS_PER_S = 250
+COSTLY_COMMAND_MS = 20
+COSTLY_FACTOR = 5
+COSTLY_ROWS_PER_S = 2_000
+
+ERRORS_MIN = 20
+ERRORS_SHARE = 0.05
+ROUTINE_ERRORS = frozenset(
+    {"MOVED", "ASK", "NOSCRIPT", "ConditionalCheckFailedException", "conflict"}
+)
+"""Replies that a correct client expects."""
+
+REMOVED_MIN = 200
+REMOVED_SHARE = 0.05
+REMOVED_MANY = 10_000
+"""So many keys count in a cluster of any size."""
+REMOVED_PER_S = 10
+REMOVED_FACTOR = 10
+REMOVAL_GAP_MS = 5_000
+FLUSHES = ("flushall", "flushdb", "flush_all", "flush", "DeleteTable")
+
+
+def _episodes(
+    timeline: Timeline, holds: Callable[[NodeSample, ClientFigures], bool]
+) -> Iterator[tuple[ClientLabel, Episode]]:
+    hits: defaultdict[ClientLabel, list[Hit]] = defaultdict(list)
+    for node, sample in timeline:
+        for figures in sample.clients:
+            if holds(sample, figures) and figures.client != OTHER_CLIENTS:
+                hits[figures.client].append(Hit(node, sample))
+    for label, of_client in hits.items():
+        for episode in timeline.episodes(of_client):
+            yield label, episode
+
+
+def _figures(label: ClientLabel, samples: Iterable[NodeSample]) -> list[ClientFigures]:
+    return [each for sample in samples for each in sample.clients if each.client == label]
+
+
+def _plot(
+    timeline: Timeline,
+    episode: Episode,
+    label: ClientLabel,
+    amount: Callable[[ClientFigures], float],
+) -> tuple[TimeSeries, ...]:
+    def rate(sample: NodeSample) -> float:
+        return sum(map(amount, _figures(label, [sample]))) / sample.seconds
+
+    return tuple(timeline.series(episode, node, rate) for node in episode.nodes)
+
+
+# ---- cost --------------------------------------------------------------------------------------
+
+
+def expensive_clients(timeline: Timeline) -> Iterator[Incident]:
+    """Clients that scan all the time, or whose commands take far longer than the others'."""
+    for label, episode in _episodes(timeline, _is_costly):
+        if not episode.sustained:
+            continue
+        own = _figures(label, episode.samples)
+        commands = added(each.commands for each in own)
+        took_ms = sum(each.took_ms for each in own)
+        all_ms = sum(each.took_ms for sample in episode.samples for each in sample.clients)
+        slowest = Counter(
+            sample.slowest.command
+            for sample in episode.samples
+            if sample.slowest and sample.slowest.client == label
+        )
+        command = show(slowest.most_common(1)[0][0] if slowest else commands.most_common(1)[0][0])
+        share = f"it had {percent(took_ms / all_ms)} of all request time on {listed(episode.nodes)}"
+        work = (
+            f"it sent {ranked(commands)}; that scanned {tally(sum(e.rows for e in own), 'row')} "
+            f"and returned {size(sum(each.reply_bytes for each in own))}"
+        )
+        plot = _plot(timeline, episode, label, lambda each: each.took_ms)
+        yield Incident(
+            episode=episode,
+            subjects=(client_name(label),),
+            sentence=f"{client_text(label)} {episode.tense('sends', 'sent')} expensive commands, "
+            f"above all {command}: {duration(took_ms / commands.total())} each",
+            evidence=(Evidence(share, "its request time", "ms/s", plot), Evidence(work)),
+            next=f"make it send {command} less often, or for less data; kvctl activity shows the slow log",
+        )
+
+
+def _is_costly(sample: NodeSample, figures: ClientFigures) -> bool:
+    if figures.took_ms < COSTLY_MS_PER_S * sample.seconds or not figures.requests:
+        return False
+    if figures.rows >= COSTLY_ROWS_PER_S * sample.seconds:
+        return True
+    others = [each for each in sample.clients if each is not figures and each.took_ms]
+    others_ms = sum(each.took_ms for each in others)
+    requests = sum(each.requests for each in others)
+    if not requests or figures.took_ms < others_ms:
+        return False
+    limit_ms = max(COSTLY_COMMAND_MS, COSTLY_FACTOR * others_ms / requests)
+    return figures.took_ms / figures.requests >= limit_ms
+
+
+# ---- errors ------------------------------------------------------------------------------------
+
+
+def client_errors(timeline: Timeline) -> Iterator[Incident]:
+    """Clients of whose commands a noticeable share fails."""
+    for label, episode in _episodes(timeline, _has_errors):
+        own = _figures(label, timeline.during(episode, episode.nodes))
+        errors = added(map(_errors, own))
+        commands = added(each.commands for each in own)
+        if errors.total() < max(ERRORS_MIN, ERRORS_SHARE * commands.total()):
+            continue
+        kind = show(errors.most_common(1)[0][0])
+        plot = _plot(timeline, episode, label, lambda each: sum(_errors(each).values()))
+        yield Incident(
+            episode=episode,
+            subjects=(client_name(label),),
+            sentence=f"{client_text(label)} {episode.tense('gets', 'got')} errors, mostly {kind}: "
+            f"{errors.total():,} in {tally(commands.total(), 'command')}",
+            evidence=(
+                Evidence(f"{listed(episode.nodes)} replied {ranked(errors)}", "errors", "/s", plot),
+                Evidence(f"it sent {ranked(commands)}"),
+            ),
+            effect=f"{percent(errors.total() / max(1, commands.total()))} of its commands failed",
+            next=f"look for {kind} in that client's log: the reply says why",
+        )
+
+
+def _errors(figures: ClientFigures) -> dict[str, int]:
+    return {kind: count for kind, count in figures.errors.items() if kind not in ROUTINE_ERRORS}
+
+
+def _has_errors(_: NodeSample, figures: ClientFigures) -> bool:
+    if not figures.errors:
+        return False
+    return sum(_errors(figures).values()) >= max(1, ERRORS_SHARE * figures.requests)
+
+
+# ---- deletes and expiry ------------------------------------------------------------------------
+
+
+def mass_removals(timeline: Timeline) -> Iterator[Incident]:
+    """Sudden falls in the number of keys, by deletes, a flush or expiry."""
+    hits = []
+    for node, samples in timeline.samples.items():
+        rates = [sample.peak_per_s("keys_removed") for sample in samples]
+        limit = max(REMOVED_PER_S, REMOVED_FACTOR * typical(rates, 0.25))
+        hits += [
+            Hit(node, sample) for sample, rate in zip(samples, rates, strict=True) if rate >= limit
+        ]
+    for episode in timeline.episodes(hits, REMOVAL_GAP_MS):
+        lost, held, node = max(_fall(timeline, episode, node) for node in episode.nodes)
+        if lost >= max(REMOVED_MIN, min(REMOVED_MANY, REMOVED_SHARE * held)):
+            text = f"the keys on {show(node)} fell from {held:,} to {held - lost:,}"
+            fall = Evidence(text, "keys", "", timeline.plot(episode, lambda sample: sample.keys))
+            yield from _removal(timeline, episode, lost, fall)
+
+
+def _fall(timeline: Timeline, episode: Episode, node: str) -> tuple[int, int, str]:
+    """How many keys a node lost on balance, how many it had, and the node."""
+    samples = timeline.during(episode, [node])
+    if not samples:
+        return 0, 0, node
+    earlier = timeline.between(node, samples[0].since_ms - 1, samples[0].since_ms)
+    held = earlier[0].keys if earlier else samples[0].keys + samples[0].keys_removed
+    return held - min(sample.keys for sample in samples), held, node
+
+
+def _removal(timeline: Timeline, episode: Episode, lost: int, fall: Evidence) -> Iterator[Incident]:
+    """Name what removed the keys. Nothing if it was eviction, or a move to another node."""
+    samples = timeline.during(Episode(episode.began_ms - 2_000, episode.ended_ms, ongoing=False))
+    clients = [each for s in samples for each in s.clients if each.client != OTHER_CLIENTS]
+    flushes = [(each.client, name) for each in clients for name in FLUSHES if name in each.commands]
+    deleters: Counter[ClientLabel] = Counter()
+    for each in clients:
+        deleters[each.client] += each.deletes
+    deletes = sum(sample.deletes for sample in samples)
+    expired = sum(sample.expired for sample in samples)
+    label = None
+    advice = "if that was a mistake, bring them back with kvctl backup restore PATH --merge"
+    if flushes:
+        label, command = flushes[0]
+        sentence = f"{client_text(label)} deleted at least {lost:,} keys with {command}"
+    elif max(deletes, expired) < lost / 2:
+        return
+    elif expired > deletes:
+        sentence = f"at least {min(lost, expired):,} keys expired together"
+        advice = "add a random part to their time to live, so that they expire at different times"
+    elif max(deleters.values(), default=0) > deletes / 2:
+        ((label, count),) = deleters.most_common(1)
+        sentence = f"{client_text(label)} deleted {count:,} keys"
+    else:
+        sentence = f"clients deleted {deletes:,} keys"
+    counts = f"the nodes counted {deletes:,} deletes and {expired:,} expiries"
+    plot = timeline.plot(episode, lambda s: (s.deletes + s.expired) / s.seconds)
+    yield Incident(
+        episode=episode,
+        subjects=() if label is None else (client_name(label),),
+        sentence=sentence,
+        evidence=(fall, Evidence(counts, "deletes and expiries", "/s", plot)),
+        effect="reads of these keys find nothing",
+        next=advice,
+    )

@@ -1,0 +1,190 @@
+"""The rules about what keeps nodes busy: overload, a contended key and background work."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from functools import partial
+
+from kvctl.facts.damage import key_name
+from kvctl.facts.diagnosis.timeline import (
+    Episode,
+    Hit,
+    Incident,
+    Timeline,
+    added,
+    latency_ms,
+    per_second,
+    typical,
+)
+from kvctl.facts.diagnosis.wording import client_text, duration, listed, percent
+from kvctl.facts.evidence import Evidence
+from kvctl.output import show, tally
+from kvnode.protocol.activity import ClientLabel
+from kvnode.protocol.measurements import OTHER_CLIENTS, NodeSample
+
+SATURATED_MS_PER_S = 800
+REFUSED_SHARE = 0.01
+OVERLOAD_REQUESTS_PER_S = 200
+"""A node that fewer requests keep busy has another problem than their number."""
+
+CONFLICTS_PER_S = 3
+CONFLICTS_MIN = 100
+
+BACKGROUND_MS_PER_S = 150
+SLOWDOWN_FACTOR = 2
+SLOWDOWN_MS = 5
+COMPARED_REQUESTS_MIN = 30
+JOBS = {
+    "refill": "the refill of a disk",
+    "hints": "the delivery of hints",
+    "move": "a move of partitions",
+    "tables": "work on DynamoDB tables",
+    "scrub": "a scrub",
+}
+
+
+def overloads(timeline: Timeline) -> Iterator[Incident]:
+    """Nodes that refuse requests for their load, or that requests keep busy nearly all the time."""
+    found = []
+    for node, samples in timeline.samples.items():
+        found += timeline.sustained(Hit(node, s) for s in samples if _is_overloaded(s))
+    for episode in timeline.merged(found):
+        yield _overload(timeline, episode)
+
+
+def _is_overloaded(sample: NodeSample) -> bool:
+    if sample.requests < OVERLOAD_REQUESTS_PER_S * sample.seconds:
+        return False
+    saturated = sample.busy_ms >= SATURATED_MS_PER_S * sample.seconds
+    return saturated or sample.overloaded >= REFUSED_SHARE * sample.requests
+
+
+def _overload(timeline: Timeline, episode: Episode) -> Incident:
+    samples = episode.samples
+    peak = max(sample.peak_per_s("requests") for sample in samples)
+    busy = typical(sample.peak_per_s("busy_ms") for sample in samples) / 1_000
+    verb = episode.tense("is", "was") if len(episode.nodes) == 1 else episode.tense("are", "were")
+    rate = f"{per_second(samples, lambda s: s.requests):,.0f} requests a second entered a node"
+    if otherwise := timeline.around(episode, episode.nodes):
+        rate += (
+            f", against {typical(s.requests / s.seconds for s in otherwise):,.0f} at other times"
+        )
+    refused = f"{tally(sum(sample.overloaded for sample in samples), 'request')} refused for load"
+    evidence = [
+        Evidence(rate, "requests", "/s", timeline.plot(episode, lambda s: s.requests / s.seconds)),
+        Evidence(
+            refused, "busy", "%", timeline.plot(episode, lambda s: s.busy_ms / s.seconds / 10)
+        ),
+    ]
+    senders: Counter[ClientLabel] = Counter()
+    for sample in samples:
+        senders.update({each.client: each.requests for each in sample.clients})
+    total = max(1, senders.total())
+    del senders[OTHER_CLIENTS]
+    for label, count in senders.most_common(1):
+        evidence.append(Evidence(f"{client_text(label)} sent the most: {percent(count / total)}"))
+    spread = "spread the clients over all nodes, " if timeline.others(episode.nodes) else ""
+    return Incident(
+        episode=episode,
+        subjects=tuple(map(show, episode.nodes)),
+        sentence=f"{listed(episode.nodes)} {verb} overloaded: busy {percent(busy)} of the time, "
+        f"with up to {peak:,.0f} requests a second",
+        evidence=tuple(evidence),
+        next=f"{spread}send less or add nodes; kvctl activity shows who sends",
+    )
+
+
+def contended_keys(timeline: Timeline) -> Iterator[Incident]:
+    """Keys whose requests keep getting in each other's way. A key that is only busy is none."""
+    hits: defaultdict[bytes, list[Hit]] = defaultdict(list)
+    for node, sample in timeline:
+        for figures in sample.hot_keys:
+            if figures.conflicts >= CONFLICTS_PER_S * sample.seconds:
+                hits[figures.key].append(Hit(node, sample))
+    found = [
+        (sum(_conflicts(key, sample) for sample in timeline.during(episode)), key, episode)
+        for key, of_key in hits.items()
+        for episode in timeline.sustained(of_key)
+    ]
+    for conflicts, key, episode in sorted(found, key=lambda each: -each[0]):
+        if conflicts < CONFLICTS_MIN:
+            return
+        text = (
+            f"its requests on {listed(episode.nodes)} met a lock, lost a round of consensus or "
+            f"failed a WATCH {conflicts:,} times"
+        )
+        plot = timeline.plot(episode, partial(_conflicts_per_s, key))
+        yield Incident(
+            episode=episode,
+            subjects=(key_name(key),),
+            sentence=f"the key {key_name(key)} {episode.tense('is', 'was')} contended: "
+            f"{conflicts * 1_000 / episode.length_ms:,.0f} conflicts a second",
+            evidence=(Evidence(text, "conflicts", "/s", plot),),
+            effect="requests for this key queue up or start again",
+            next="split the key, or change it by single commands instead of transactions",
+        )
+
+
+def _conflicts(key: bytes, sample: NodeSample) -> int:
+    return sum(figures.conflicts for figures in sample.hot_keys if figures.key == key)
+
+
+def _conflicts_per_s(key: bytes, sample: NodeSample) -> float:
+    return _conflicts(key, sample) / sample.seconds
+
+
+def background_work(timeline: Timeline) -> Iterator[Incident]:
+    """Background work during which a node is busier and slower, without having more requests."""
+    for node, samples in timeline.samples.items():
+        hits = [
+            Hit(node, sample)
+            for sample in samples
+            if min(_background_ms(sample), sample.busy_ms) >= BACKGROUND_MS_PER_S * sample.seconds
+        ]
+        for episode in timeline.sustained(hits):
+            if incident := _slowdown(timeline, episode):
+                yield incident
+
+
+def _background_ms(sample: NodeSample) -> float:
+    return max(sample.background_ms.values(), default=0)
+
+
+def _slowdown(timeline: Timeline, episode: Episode) -> Incident | None:
+    samples = episode.samples
+    # Work that has lasted all the time can be compared with the other nodes only.
+    calm = timeline.around(episode, episode.nodes)
+    calm = calm or timeline.during(episode, timeline.others(episode.nodes))
+    calm = [sample for sample in calm if sample.latency]
+    if (
+        min(sum(sum(s.latency.values()) for s in each) for each in (samples, calm))
+        < COMPARED_REQUESTS_MIN
+    ):
+        return None
+    slow_ms, usual_ms = (typical(filter(None, map(_p90_ms, each))) for each in (samples, calm))
+    rate, usual_rate = (typical(s.requests / s.seconds for s in each) for each in (samples, calm))
+    if slow_ms < max(SLOWDOWN_FACTOR * usual_ms, usual_ms + SLOWDOWN_MS) or rate > 2 * usual_rate:
+        return None
+    jobs = added({job: round(ms) for job, ms in s.background_ms.items()} for s in samples)
+    ((job, job_ms),) = jobs.most_common(1)
+    work = JOBS.get(job, show(job))
+    node = listed(episode.nodes)
+    share = f"{work} ran {percent(job_ms / episode.length_ms)} of the time"
+    rates = f"{node} had {rate:,.0f} requests a second, against {usual_rate:,.0f} without it"
+    plot = timeline.plot(episode, lambda sample: _background_ms(sample) / sample.seconds / 10)
+    return Incident(
+        episode=episode,
+        subjects=(node,),
+        sentence=f"{work} on {node} {episode.tense('slows', 'slowed')} clients: their p90 latency "
+        f"{episode.tense('is', 'was')} {duration(slow_ms)}, against {duration(usual_ms)} without it",
+        evidence=(
+            Evidence(share, "background work", "%", plot),
+            Evidence(rates, "p90 latency", "ms", timeline.plot(episode, _p90_ms)),
+        ),
+        next="let it finish, or give it less time: kvctl cluster budget 10",
+    )
+
+
+def _p90_ms(sample: NodeSample) -> float | None:
+    return latency_ms([sample], 90)

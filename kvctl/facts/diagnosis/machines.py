@@ -1,0 +1,311 @@
+"""The rules about one machine: restarts, a stalled process, a slow disk and a filling disk."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+
+from kvctl.facts.diagnosis.timeline import (
+    Episode,
+    Hit,
+    Incident,
+    Timeline,
+    combined,
+    per_second,
+    typical,
+)
+from kvctl.facts.diagnosis.wording import DAY_MS, clock, duration, listed, percent
+from kvctl.facts.evidence import Evidence
+from kvctl.facts.health import span
+from kvctl.output import show, size, suggest, tally
+from kvnode.protocol.measurements import CLEAN, FAILED, FIRST, KILLED, NodeSample, Start
+
+LOOP_RESTARTS = 3
+LOOP_GAP_MS = 600_000
+"""Restarts that are further apart are no loop. Kubernetes waits up to five minutes between two."""
+EXITS = {CLEAN: "a clean stop", KILLED: "a kill or a crash", FAILED: "a fatal error"}
+
+LONG_PAUSE_MS = 200
+STALLED_MS = 1_000
+STALLED_SHARE = 0.02
+"""Long pauses count if they add up to `STALLED_MS`, and to this share of their episode."""
+STARVED_MS_PER_S = 400
+STARVED_FACTOR = 3
+"""A starved process waits so many times as long for a processor as it uses one."""
+
+SLOW_SYNC_MS = 25
+SLOW_SYNC_FACTOR = 4
+VERY_SLOW_SYNC_MS = 100
+"""This is slow without a comparison, and also where the commit competes with a busy loop."""
+HUNG_SYNC_MS = 3_000
+BUSY_MS_PER_S = 500
+
+FORECAST_FACTOR = 100
+"""A trend is extended to so many times its length, and to a day at most."""
+
+
+# ---- restarts ----------------------------------------------------------------------------------
+
+
+def restart_loops(timeline: Timeline) -> Iterator[Incident]:
+    """Nodes that start again and again."""
+    for node, starts in _restarts(timeline):
+        if len(starts) < LOOP_RESTARTS:
+            continue
+        period_ms = (starts[-1].wall_ms - starts[0].wall_ms) / (len(starts) - 1)
+        ongoing = timeline.now_ms - starts[-1].wall_ms < 2 * period_ms
+        episode = Episode(_down_since(starts[0]), starts[-1].wall_ms, ongoing)
+        unclean = sum(start.last_exit in (KILLED, FAILED) for start in starts)
+        yield Incident(
+            episode=episode,
+            subjects=(show(node),),
+            sentence=f"{show(node)} {episode.tense('keeps', 'kept')} restarting: {len(starts)} times, "
+            f"about every {span(period_ms)}, with {tally(unclean, 'unclean exit')}",
+            evidence=_restart_evidence(timeline, episode, node, starts),
+            next=_restart_advice(node, starts),
+        )
+
+
+def crashes(timeline: Timeline) -> Iterator[Incident]:
+    """Unclean exits that are no part of a loop."""
+    for node, starts in _restarts(timeline):
+        for start in starts:
+            if len(starts) < LOOP_RESTARTS and start.last_exit in (KILLED, FAILED):
+                episode = Episode(_down_since(start), start.wall_ms, ongoing=False)
+                yield Incident(
+                    episode=episode,
+                    subjects=(show(node),),
+                    sentence=f"{show(node)} was down after {EXITS[start.last_exit]}",
+                    evidence=_restart_evidence(timeline, episode, node, [start]),
+                    next=_restart_advice(node, [start]),
+                )
+
+
+def _restarts(timeline: Timeline) -> Iterator[tuple[str, list[Start]]]:
+    """Each run of restarts that follow one another closely."""
+    for node, history in timeline.history.nodes.items():
+        run: list[Start] = []
+        for start in history.starts:
+            if run and start.wall_ms - run[-1].wall_ms > LOOP_GAP_MS:
+                yield node, run
+                run = []
+            if start.last_exit != FIRST:
+                run.append(start)
+        yield node, run
+
+
+def _down_since(start: Start) -> int:
+    return min(start.last_seen_ms or start.wall_ms, start.wall_ms)
+
+
+def _restart_evidence(
+    timeline: Timeline, episode: Episode, node: str, starts: Sequence[Start]
+) -> tuple[Evidence, ...]:
+    latest = ", ".join(
+        f"at {clock(start.wall_ms, timeline.now_ms)} after {EXITS.get(start.last_exit, 'an unknown exit')}"
+        for start in starts[-LOOP_RESTARTS:]
+    )
+    memory = timeline.series(episode, node, lambda sample: sample.rss_bytes / 2**20)
+    text = f"it started {latest}"
+    if memory.points:
+        text += f"; it used up to {max(value for *_, value in memory.points):,.0f} MB of memory"
+    return (Evidence(text, "memory", "MB", (memory,)),)
+
+
+def _restart_advice(node: str, starts: Sequence[Start]) -> str:
+    exits = {start.last_exit for start in starts}
+    if FAILED in exits:
+        return suggest("kvctl node logs {}", node)
+    if KILLED in exits:
+        return f"look for an out-of-memory kill or a failed liveness probe on {show(node)}'s host"
+    return f"find what sends SIGTERM to {show(node)}: its supervisor, a probe or a rollout"
+
+
+# ---- stalls ------------------------------------------------------------------------------------
+
+
+def is_starved(sample: NodeSample) -> bool:
+    """Whether other programs took the processor. A node under its own load also gets much of it."""
+    return sample.cpu_wait_ms >= max(
+        STARVED_MS_PER_S * sample.seconds, STARVED_FACTOR * sample.cpu_ms
+    )
+
+
+def is_busy(sample: NodeSample) -> bool:
+    """Whether the node itself was slow, which lengthens all that it times."""
+    lost_ms = max(sample.busy_ms, sample.cpu_wait_ms, sample.paused_ms)
+    return lost_ms >= BUSY_MS_PER_S * sample.seconds
+
+
+def stalled_processes(timeline: Timeline) -> Iterator[Incident]:
+    """Processes that were paused, or had to wait for a processor."""
+    found = []
+    for node, samples in timeline.samples.items():
+        hits = [
+            Hit(node, sample)
+            for sample in samples
+            if sample.pauses.max_ms >= LONG_PAUSE_MS or is_starved(sample)
+        ]
+        found += [episode for episode in timeline.episodes(hits) if _is_stall(episode)]
+    for episode in sorted(found, key=lambda each: -sum(map(_stalled_ms, each.samples))):
+        yield _stall(timeline, episode)
+
+
+def _stalled_ms(sample: NodeSample) -> float:
+    return max(sample.paused_ms, sample.cpu_wait_ms)
+
+
+def _is_stall(episode: Episode) -> bool:
+    starved_ms = sum(sample.cpu_wait_ms for sample in episode.samples if is_starved(sample))
+    pauses = combined(s.pauses for s in episode.samples if s.pauses.max_ms >= LONG_PAUSE_MS)
+    enough_ms = max(STALLED_MS, STALLED_SHARE * episode.length_ms)
+    return (
+        pauses.max_ms >= STALLED_MS
+        or pauses.total_ms >= enough_ms
+        or starved_ms >= STARVED_FACTOR * enough_ms
+    )
+
+
+def _stall(timeline: Timeline, episode: Episode) -> Incident:
+    node = listed(episode.nodes)
+    samples = timeline.during(episode, episode.nodes)
+    pauses = combined(sample.pauses for sample in samples)
+    waited = per_second(samples, lambda sample: sample.cpu_wait_ms) / 1_000
+    used = per_second(samples, lambda sample: sample.cpu_ms) / 1_000
+    if sum(sample.cpu_wait_ms for sample in samples) >= 0.8 * pauses.total_ms:
+        sentence = (
+            f"{node} {episode.tense('is', 'was')} starved of CPU: it "
+            f"{episode.tense('waits', 'waited')} for a processor {percent(waited)} of the time"
+        )
+        advice = f"look for other busy programs, or a CPU limit, on {node}'s host"
+    else:
+        sentence = (
+            f"{node}'s process {episode.tense('is being', 'was')} paused: it did not run for "
+            f"{duration(pauses.total_ms)}, up to {duration(pauses.max_ms)} at a time"
+        )
+        advice = f"look for swapping, a CPU limit, a frozen VM or SIGSTOP on {node}'s host"
+    text = f"{node} did not run {percent(per_second(samples, _stalled_ms) / 1_000)} of the time"
+    if others := timeline.during(episode, timeline.others(episode.nodes)):
+        text += f", against {percent(per_second(others, _stalled_ms) / 1_000)} on the others"
+    stalls = timeline.plot(episode, lambda sample: _stalled_ms(sample) / sample.seconds / 10)
+    cpu = timeline.plot(episode, lambda sample: sample.cpu_ms / sample.seconds / 10)
+    return Incident(
+        episode=episode,
+        subjects=(node,),
+        sentence=sentence,
+        evidence=(
+            Evidence(text, "time not running", "%", stalls),
+            Evidence(f"it used {percent(used)} of a core", "CPU", "%", cpu),
+        ),
+        next=advice,
+    )
+
+
+# ---- disks -------------------------------------------------------------------------------------
+
+
+def slow_disks(timeline: Timeline) -> Iterator[Incident]:
+    """Disks whose syncs take long: by any standard, or against the best that the cluster shows."""
+    means = {
+        node: [sample.syncs.mean_ms for sample in samples if sample.syncs.count]
+        for node, samples in timeline.samples.items()
+    }
+    best_ms = min((typical(each, 0.1) for each in means.values() if each), default=0)
+    slow_ms = min(VERY_SLOW_SYNC_MS, max(SLOW_SYNC_MS, SLOW_SYNC_FACTOR * best_ms))
+    found = []
+    for node, samples in timeline.samples.items():
+        hits = [Hit(node, sample) for sample in samples if _has_slow_syncs(sample, slow_ms)]
+        for episode in timeline.episodes(hits):
+            # A sync that hangs shows only in the sample in which it ends.
+            hung = any(sample.syncs.max_ms >= HUNG_SYNC_MS for sample in episode.samples)
+            if episode.sustained or hung:
+                found.append(episode)
+    for episode in timeline.merged(found):
+        yield _slow_disk(timeline, episode)
+
+
+def _has_slow_syncs(sample: NodeSample, slow_ms: float) -> bool:
+    if sample.syncs.mean_ms < slow_ms or is_starved(sample):
+        return False
+    return sample.syncs.mean_ms >= VERY_SLOW_SYNC_MS or not is_busy(sample)
+
+
+def _slow_disk(timeline: Timeline, episode: Episode) -> Incident:
+    nodes = listed(episode.nodes)
+    syncs = combined(sample.syncs for sample in episode.samples)
+    if len(episode.nodes) == 1:
+        sentence = f"{nodes}'s disk {episode.tense('is', 'was')} slow"
+    else:
+        sentence = f"the disks of {nodes} {episode.tense('are', 'were')} slow"
+    mean_ms = typical(sample.syncs.mean_ms for sample in episode.samples)
+    sentence += f": syncs {episode.tense('take', 'took')} {duration(mean_ms)}"
+    others = combined(s.syncs for s in timeline.during(episode, timeline.others(episode.nodes)))
+    if others.count:
+        sentence += f", against {duration(others.mean_ms)} on the others"
+    text = f"the longest of {tally(syncs.count, 'sync')} took {duration(syncs.max_ms)}"
+    otherwise = combined(sample.syncs for sample in timeline.around(episode, episode.nodes))
+    if otherwise.count:
+        text += f"; at other times a sync took {duration(otherwise.mean_ms)}"
+    plot = timeline.plot(episode, lambda s: s.syncs.mean_ms if s.syncs.count else None)
+    return Incident(
+        episode=episode,
+        subjects=tuple(map(show, episode.nodes)),
+        sentence=sentence,
+        evidence=(Evidence(text, "sync time", "ms", plot),),
+        next=f"run iostat -x on {nodes}: look for another writer, an I/O limit or a failing device",
+    )
+
+
+def filling_disks(timeline: Timeline) -> Iterator[Incident]:
+    """Disks that lose free space so steadily that they will soon take no data."""
+    for node, samples in timeline.samples.items():
+        measured = [sample for sample in samples if sample.disk_free_bytes or sample.disk_bytes]
+        hits = [
+            Hit(node, later)
+            for earlier, later in pairwise(measured)
+            if _full_in_ms(earlier, later) < DAY_MS
+        ]
+        for episode in timeline.sustained(hits):
+            first, last = episode.samples[0], episode.samples[-1]
+            steps = [a.disk_free_bytes - b.disk_free_bytes for a, b in pairwise(episode.samples)]
+            steady = len(steps) > 1 and max(steps) <= sum(steps) / 2
+            if steady and _full_in_ms(first, last) < min(
+                DAY_MS, FORECAST_FACTOR * episode.length_ms
+            ):
+                yield _filling_disk(timeline, episode)
+
+
+def _full_in_ms(earlier: NodeSample, later: NodeSample) -> float:
+    lost = earlier.disk_free_bytes - later.disk_free_bytes
+    if lost <= 0:
+        return float("inf")
+    room = max(0, later.disk_free_bytes - later.disk_headroom_bytes)
+    return room / lost * (later.until_ms - earlier.until_ms)
+
+
+def _filling_disk(timeline: Timeline, episode: Episode) -> Incident:
+    node = listed(episode.nodes)
+    first, last = episode.samples[0], episode.samples[-1]
+    lost = first.disk_free_bytes - last.disk_free_bytes
+    grown = max(0, last.disk_bytes - first.disk_bytes)
+    per_minute = size(lost * 60_000 // max(1, last.until_ms - first.until_ms))
+    left_ms = _full_in_ms(first, last)
+    outlook = f"room for another {span(left_ms)}" if left_ms else "no room for new data"
+    free = timeline.plot(episode, lambda sample: sample.disk_free_bytes / 2**20)
+    own = timeline.plot(episode, lambda sample: sample.disk_bytes / 2**20)
+    fell = f"free space fell from {size(first.disk_free_bytes)} to {size(last.disk_free_bytes)}"
+    advice = f"find the other program that writes to {node}'s disk"
+    if grown >= lost / 2:
+        advice = "delete data, enlarge the disk or add nodes; see kvctl activity --largest"
+    return Incident(
+        episode=episode,
+        subjects=(node,),
+        sentence=f"{node}'s disk {episode.tense('is', 'was')} filling by {per_minute} a minute, "
+        f"with {outlook}",
+        evidence=(
+            Evidence(fell, "free space", "MB", free),
+            Evidence(f"the node's own files grew by {size(grown)}", "data on disk", "MB", own),
+        ),
+        effect=f"below {size(last.disk_headroom_bytes)} free, {node} takes no new data",
+        next=advice,
+    )

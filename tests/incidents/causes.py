@@ -1,0 +1,219 @@
+"""How each incident is caused: by signals, delayed system calls, packet filters and real clients.
+
+Each cause is a generator. It starts the cluster, prepares, and yields None. After a calm time it is
+resumed, causes its incident for about `INCIDENT_S`, and yields the right answer. Then it cleans up.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from random import Random
+from typing import NamedTuple, TypeAlias
+
+import psutil
+
+from tests.incidents.stage import NODES, Stage, running
+
+CALM_S, INCIDENT_S = 5, 13
+CLIENT_NAMES = ("billing", "reports", "cron", "search", "mailer", "importer")
+
+
+class Draw(NamedTuple):
+    """What is random in a run."""
+
+    rng: Random
+    node: str
+    client: str
+    variant: bool
+    """Which of two forms the incident takes. Each gets half of the runs."""
+
+
+class Truth(NamedTuple):
+    """What was done, and whom the first finding must name: these and no others."""
+
+    description: str
+    subjects: tuple[str, ...]
+
+
+Steps: TypeAlias = Iterator[Truth | None]
+
+
+def threads(stage: Stage, node: str) -> list[int]:
+    return [thread.id for thread in psutil.Process(stage.processes[node].pid).threads()]
+
+
+def slow_disk(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    yield None
+    victims = sorted(draw.rng.sample(list(NODES), 2 if draw.variant else 1))
+    delay_ms = draw.rng.randint(50, 300)
+    with ExitStack() as stack:
+        for node in victims:
+            command = ["strace", "-f", "-o", os.devnull, "--trace=fsync,fdatasync"]
+            command += [f"--inject=fsync,fdatasync:delay_exit={delay_ms}ms"]
+            command += ["-p", str(stage.processes[node].pid)]
+            stack.enter_context(running(stage.hosts[node].spawn(command, "strace.log")))
+        time.sleep(INCIDENT_S)
+        yield Truth(f"syncs are {delay_ms} ms late", tuple(victims))
+
+
+def stalled_process(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    yield None
+    yield from (starve if draw.variant else pause)(stage, draw)
+
+
+def pause(stage: Stage, draw: Draw) -> Steps:
+    pause_s = draw.rng.uniform(0.3, 1.2)
+    period_s = draw.rng.uniform(2, 3)
+    for _ in range(round(INCIDENT_S / period_s)):
+        stage.processes[draw.node].send_signal(signal.SIGSTOP)
+        time.sleep(pause_s)
+        stage.processes[draw.node].send_signal(signal.SIGCONT)
+        time.sleep(period_s - pause_s)
+    yield Truth(f"paused for {pause_s:.2f} s every {period_s:.1f} s", (draw.node,))
+
+
+def starve(stage: Stage, draw: Draw) -> Steps:
+    core = draw.rng.choice(sorted(os.sched_getaffinity(0)))
+    niceness = draw.rng.randint(15, 19)
+    for thread in threads(stage, draw.node):
+        os.sched_setaffinity(thread, {core})
+        os.setpriority(os.PRIO_PROCESS, thread, niceness)
+    with stage.client("spin", core):
+        time.sleep(INCIDENT_S)
+        yield Truth(f"at niceness {niceness} beside a busy process", (draw.node,))
+
+
+def bad_link(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    yield None
+    host = stage.hosts[draw.node]
+    if draw.variant:
+        delay_ms = draw.rng.randint(60, 200)
+        host.sh("tc qdisc add dev eth0 root tbf rate 8mbit burst 4k latency 2s")
+        with stage.client("congest", delay_ms * 1_000, host=draw.node):
+            time.sleep(INCIDENT_S)
+            yield Truth(f"its packets queue for about {delay_ms} ms", (draw.node,))
+    else:
+        percent = draw.rng.randint(8, 25)
+        rule = f"type filter hook input priority 0; numgen random mod 100 < {percent} drop;"
+        host.sh(f"nft 'table inet loss {{ chain in {{ {rule} }}; }}'")
+        time.sleep(INCIDENT_S)
+        yield Truth(f"{percent} % of the packets to it are lost", (draw.node,))
+        host.heal()
+
+
+def restart_loop(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    yield None
+    ending = signal.SIGTERM if draw.variant else signal.SIGKILL
+    life_s = draw.rng.uniform(1.5, 3)
+    count = draw.rng.randint(4, 5) if draw.variant else draw.rng.randint(3, 4)
+    for _ in range(count):
+        stage.processes[draw.node].send_signal(ending)
+        stage.processes[draw.node].wait()
+        stage.start(draw.node)
+        time.sleep(life_s)
+    yield Truth(f"{count} times {ending.name} after {life_s:.1f} s", (draw.node,))
+
+
+def overload(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    yield None
+    clients = draw.rng.randint(16, 48)
+    with stage.client("flood", draw.node, clients):
+        time.sleep(INCIDENT_S)
+        yield Truth(f"{clients} clients send pipelines without a pause", (draw.node,))
+
+
+def contended_key(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    yield None
+    key = f"stock:{draw.rng.randrange(10_000)}"
+    clients = draw.rng.randint(6, 15)
+    style = "WATCH" if draw.variant else "MULTI"
+    with stage.client("contend", key, clients, style):
+        time.sleep(INCIDENT_S)
+        yield Truth(f"{clients} clients change it with {style}", (key,))
+
+
+def expensive_client(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    size = draw.rng.randint(1_500, 4_000)
+    command = "EVAL" if draw.variant else "KEYS"
+    if command == "KEYS":
+        stage.run_client("sessions", size)
+    yield None
+    with stage.client("expensive", draw.node, draw.client, command, size):
+        time.sleep(INCIDENT_S)
+        yield Truth(f"{command} of size {size} in a loop", (draw.client,))
+
+
+def client_errors(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    yield None
+    command = draw.rng.choice(("INCRBY", "JSON.GET")) if draw.variant else "SADD"
+    per_s = draw.rng.randint(4, 30)
+    with stage.client("mistaken", draw.node, draw.client, command, per_s):
+        time.sleep(INCIDENT_S)
+        yield Truth(f"{command} of a text, {per_s} times a second", (draw.client,))
+
+
+def mass_removal(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    count = draw.rng.randint(500, 2_500)
+    if draw.variant:
+        stage.run_client("sessions", count, CALM_S + 5)
+        yield None
+        time.sleep(INCIDENT_S)
+        yield Truth(f"{count} keys expire at once", ())
+    else:
+        stage.run_client("sessions", count)
+        yield None
+        at_once = draw.rng.choice((1, 20))
+        stage.run_client("delete", draw.node, draw.client, count, at_once)
+        time.sleep(CALM_S)
+        yield Truth(f"deletes {count} keys, {at_once} a command, and leaves", (draw.client,))
+
+
+def filling_disk(stage: Stage, draw: Draw) -> Steps:
+    stage.hosts[draw.node].sh("mkdir disk; mount -t tmpfs -o size=2g tmpfs disk")
+    stage.start_all()
+    yield None
+    rate = draw.rng.randint(10, 50)
+    with stage.client("fill", rate, host=draw.node):
+        time.sleep(INCIDENT_S)
+        yield Truth(f"another program writes {rate} MB/s to its 2 GB", (draw.node,))
+
+
+def background_work(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    count = draw.rng.randint(20_000, 40_000)
+    stage.run_client("rows", count)
+    stage.kvctl("cluster", "budget", 100)
+    yield None
+    deadline = time.monotonic() + INCIDENT_S
+    while time.monotonic() < deadline:
+        stage.kvctl("repair", "scrub", draw.node)
+    yield Truth(f"scrubs {count} rows again and again at full speed", (draw.node,))
+
+
+CAUSES: dict[str, Callable[[Stage, Draw], Steps]] = {
+    "slow disk": slow_disk,
+    "stalled process": stalled_process,
+    "bad link": bad_link,
+    "restart loop": restart_loop,
+    "overload": overload,
+    "contended key": contended_key,
+    "expensive client": expensive_client,
+    "client errors": client_errors,
+    "mass removal": mass_removal,
+    "filling disk": filling_disk,
+    "background work": background_work,
+}
+"""By the name of the rule that must find it."""

@@ -1,0 +1,240 @@
+"""The rules that judge history, on made-up measurements. `make test-incidents` has real ones."""
+
+import re
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl.client.admin.history import ClusterHistory, NodeHistory
+from kvctl.facts.diagnosis.causes import RULES, Diagnosis, most_important_first, notes, unseen
+from kvctl.facts.diagnosis.summaries import suspects, with_details
+from kvctl.facts.rules import FAIL, OK, WARN, Finding
+from kvctl.render.cluster import check_view
+from kvctl.render.diagnosis import diagnosis_view
+from kvnode.protocol.activity import ClientLabel
+from kvnode.protocol.measurements import (
+    ClientFigures,
+    KeyFigures,
+    LinkFigures,
+    NodeSample,
+    Start,
+    Timing,
+)
+from tests.harness.source import ROOT
+
+NODES = "n1", "n2", "n3"
+BEGIN_MS = 14 * 3_600_000
+END_MS = BEGIN_MS + 600_000
+GB = 2**30
+WEB = ClientFigures(ClientLabel("redis", "10.0.0.8", b"web"), {"get": 100}, took_ms=200)
+CRON = ClientLabel("redis", "10.0.0.9", b"cron")
+
+
+def timing(count, ms):
+    return Timing(count, count * ms, ms, ms)
+
+
+def links(node, rtt_ms=0.5, retransmits=0):
+    link = LinkFigures("", 8, timing(8, rtt_ms), rtt_ms, segments=200, retransmits=retransmits)
+    return tuple(replace(link, peer=peer) for peer in NODES if peer != node)
+
+
+def healthy(node, second):
+    return NodeSample(
+        since_ms=BEGIN_MS + second * 1_000,
+        until_ms=BEGIN_MS + second * 1_000 + 2_000,
+        cpu_ms=100,
+        busy_ms=80,
+        syncs=timing(50, 2),
+        requests=100,
+        latency={36: 100},
+        keys=10_000,
+        disk_free_bytes=100 * GB,
+        links=links(node),
+        clients=(WEB,),
+    )
+
+
+def history(seconds=range(120, 600), victims=("n3",), starts=(), **fields):
+    """Ten minutes, in some of which the victims have these figures, or functions of the second."""
+
+    def sample(node, second):
+        if node not in victims or second not in seconds:
+            return healthy(node, second)
+        values = {name: each(second) if callable(each) else each for name, each in fields.items()}
+        return replace(healthy(node, second), **values)
+
+    return ClusterHistory(
+        {
+            node: NodeHistory(
+                wall_ms=END_MS,
+                step_s=2,
+                samples=tuple(sample(node, second) for second in range(0, 600, 2)),
+                starts=starts if node in victims else (),
+            )
+            for node in NODES
+        }
+    )
+
+
+def restarts(*exits):
+    return tuple(Start(END_MS - 70_000 + 22_000 * i, i, how) for i, how in enumerate(exits))
+
+
+def named(found):
+    return [(finding.rule, *finding.subjects) for finding in found]
+
+
+def with_cron(commands, **figures):
+    return {"clients": (WEB, ClientFigures(CRON, commands, **figures))}
+
+
+SLOW_DISK = {"syncs": timing(10, 150)}
+PAUSED = {"pauses": timing(1, 450)}
+STARVED = {"cpu_wait_ms": 1_800}
+OVERLOADED = {"requests": 20_000, "busy_ms": 1_950, "cpu_ms": 1_900}
+CONTENDED = {"hot_keys": (KeyFigures(b"stock", conflicts=80),)}
+SCANNING = with_cron({"keys": 10}, took_ms=1_800, rows=100_000)
+SCRUBBING = {"background_ms": {"scrub": 1_900}, "busy_ms": 1_500}
+FALL = {"seconds": [120], "keys": 7_000, "keys_removed": 3_000}
+
+
+def test_a_slow_disk_is_told_with_its_figures_and_its_time():
+    (finding,) = notes(history(**SLOW_DISK))
+    assert finding.detail == (
+        "n3's disk is slow: syncs take 150 ms, against 2.0 ms on the others, since 14:02:00 UTC"
+    )
+    assert [series.label for series in finding.evidence[0].series] == ["n3", "n1", "n2"]
+    (finding,) = notes(history(range(120, 180), ("n1", "n2"), **SLOW_DISK))
+    assert finding.detail.startswith("the disks of n1 and n2 were slow")
+    assert finding.detail.endswith("from 14:02:00 to 14:03:00 UTC")
+
+
+@pytest.mark.parametrize(
+    ("figures", "expected"),
+    [
+        ({"starts": restarts("killed", "killed", "killed")}, ("restart loop", "n3")),
+        ({"starts": restarts("failed")}, ("crash", "n3")),
+        (PAUSED, ("stalled process", "n3")),
+        (STARVED, ("stalled process", "n3")),
+        ({"links": links("n3", 80)}, ("bad link", "n3")),
+        ({"links": links("n3", retransmits=20)}, ("bad link", "n3")),
+        ({"links": links("n3", 80)[:1]}, ("bad link", "n1", "n3")),
+        ({"seconds": [120], "syncs": timing(1, 20_000)}, ("slow disk", "n3")),
+        ({"disk_free_bytes": lambda second: 100 * GB - second * 10**7}, ("filling disk", "n3")),
+        (
+            FALL | {"deletes": 3_000} | with_cron({"del": 30}, deletes=3_000),
+            ("mass removal", "cron"),
+        ),
+        (FALL | with_cron({"flushdb": 1}), ("mass removal", "cron")),
+        (FALL | {"expired": 3_000}, ("mass removal",)),
+        (CONTENDED, ("contended key", "stock")),
+        (SCANNING, ("expensive client", "cron")),
+        (OVERLOADED, ("overload", "n3")),
+        (SCRUBBING | {"latency": {50: 100}}, ("background work", "n3")),
+        (with_cron({"sadd": 9}, errors={"WRONGTYPE": 9}), ("client errors", "cron")),
+        # A cause with its symptoms.
+        (STARVED | SLOW_DISK | {"links": links("n3", 80)}, ("stalled process", "n3")),
+        (SLOW_DISK | CONTENDED | with_cron({"set": 10}, took_ms=1_500), ("slow disk", "n3")),
+        (SCANNING | OVERLOADED, ("expensive client", "cron")),
+        (OVERLOADED | {"syncs": timing(9, 40), "links": links("n3", 80)}, ("overload", "n3")),
+    ],
+)
+def test_each_cause_gives_one_finding(figures, expected):
+    (finding,) = found = notes(history(**figures))
+    assert named(found) == [expected]
+    assert finding.effect and finding.next and finding.evidence[0].series[0].points
+
+
+@pytest.mark.parametrize(
+    "figures",
+    [
+        {},
+        {"victims": NODES, "starts": restarts("first", "clean", "clean")},
+        SLOW_DISK | {"seconds": [120]},
+        SLOW_DISK | {"seconds": range(0, 600, 30)},
+        PAUSED | {"seconds": range(0, 600, 60)},
+        {"victims": NODES, "seconds": range(600), "syncs": timing(20, 30)},
+        {"disk_free_bytes": lambda second: 50 * GB - second},
+        {"hot_keys": (KeyFigures(b"popular", reads=9_000),)},
+        {"deletes": 5_000},
+        FALL | {"counters": {"evicted": 3_000}},
+        SCRUBBING,
+        with_cron({"get": 9}, errors={"MOVED": 9}),
+    ],
+)
+def test_what_a_healthy_cluster_does_is_no_finding(figures):
+    assert named(notes(history(**figures))) == []
+
+
+def test_a_distant_site_is_no_slow_link():
+    measured = history(range(600), links=links("n3", 80))
+    for node in ("n1", "n2"):
+        both = links(node)[0], links(node, 80)[1]
+        measured.nodes[node] = history(range(600), [node], links=both).nodes[node]
+    assert named(notes(measured)) == [("bad link", "n3")]
+    assert notes(measured, {"n1": "east", "n2": "east", "n3": "west"}) == []
+
+
+def test_a_symptom_stays_visible_under_its_cause():
+    (finding,) = notes(history(**SLOW_DISK, **CONTENDED))
+    assert "the key stock is contended" in finding.evidence[-1].text
+
+
+def test_what_lasts_comes_before_what_is_long_over():
+    measured = history(**CONTENDED)
+    measured.nodes["n1"] = history(range(60), ["n1"], **SLOW_DISK).nodes["n1"]
+    assert named(notes(measured)) == [("contended key", "stock"), ("slow disk", "n1")]
+
+
+def test_a_cause_comes_before_the_warnings_that_follow_from_it():
+    states = {"hints": WARN, "members": WARN, "disk": OK, "damage": FAIL}
+    present = [Finding(rule, state, "") for rule, state in states.items()]
+    found = most_important_first(present, notes(history(**PAUSED, **SLOW_DISK)))
+    assert [f.rule for f in found] == ["damage", "stalled process", "members", "slow disk", "hints"]
+
+
+def test_notes_leave_the_verdict_and_the_rules_of_check_alone():
+    present = [Finding("members", OK, "all up")]
+    view = check_view(present, notes(history(**SLOW_DISK)))
+    assert {**view.data, "notes": []} == check_view(present).data
+    assert "[NOTE] slow disk: n3's disk is slow" in view.text
+
+
+def test_names_cannot_steer_the_terminal():
+    label = ClientLabel("redis", name=b"\x1b[2J\xff", user="\x1b")
+    client = ClientFigures(label, {"\x1b": 9}, {"\x1b": 9}, took_ms=1_900, rows=10**6)
+    found = notes(history(clients=(client,)))
+    found += notes(history(hot_keys=(KeyFigures(b"\x1b", conflicts=80),)))
+    assert len(found) == 3
+    assert "\x1b" not in diagnosis_view(found, Diagnosis(0, 1, found, [])).text
+
+
+def test_it_says_what_it_could_not_see():
+    whole = history().nodes["n1"]
+    cut = replace(whole, samples=whole.samples[:30] + whole.samples[90:])
+    measured = ClusterHistory({"n1": whole, "n2": cut}, {"n3": "did not answer"}, restricted=True)
+    down, role, gap = unseen(measured, BEGIN_MS, END_MS)
+    assert down.startswith("n3 did not answer")
+    assert "role admin" in role
+    assert gap == "n2 has no history for the 2m00s before 14:03:00 UTC"
+
+
+def test_a_short_incident_is_found_behind_its_summary():
+    fine = history(range(130, 140), **SLOW_DISK).nodes["n3"]
+    summaries = [replace(s, until_ms=s.since_ms + 60_000) for s in fine.samples[::30]]
+    summaries[2] = replace(summaries[2], syncs=Timing(1_300, 10_000, 150, 150))
+    coarse = ClusterHistory({"n3": replace(fine, step_s=60, samples=tuple(summaries))})
+    assert notes(coarse) == []
+    assert suspects(coarse, END_MS) == [(BEGIN_MS + 120_000, BEGIN_MS + 180_000)]
+    both = with_details(coarse, ClusterHistory({"n3": replace(fine, samples=fine.samples[55:95])}))
+    assert named(notes(both)) == [("slow disk", "n3")]
+    assert sum(sample.seconds for sample in both.nodes["n3"].samples) == 600
+
+
+def test_the_manual_lists_the_rules_in_their_order():
+    table = (ROOT / "docs/diagnosis.md").read_text().partition("## Rules")[2]
+    names = [rule.name for rule in RULES]
+    assert re.findall(r"(?m)^\| `(.+?)`", table) == names
+    for place, rule in enumerate(RULES):
+        assert set(rule.explained_by) <= set(names[:place])
