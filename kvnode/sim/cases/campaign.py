@@ -34,8 +34,9 @@ from kvnode.sim.cases.redis import RedisClients
 from kvnode.sim.cases.registers import judge_registers, shown
 from kvnode.sim.cases.reshaping import Operators, Watch
 from kvnode.sim.cases.sides import PartitionSide, sides
-from kvnode.sim.cases.tables import SHORT_BALLOTS, TableClients, in_force, short_limits
+from kvnode.sim.cases.tables import TableClients, in_force, short_limits
 from kvnode.sim.cases.transactions import TransactionClients
+from kvnode.sim.cases.variations import SHORT_BALLOTS
 from kvnode.sim.judge.check import Judgement, Violation, judge
 from kvnode.sim.judge.linear import ANY
 from kvnode.sim.judge.story import Replicas
@@ -220,6 +221,8 @@ class Clients:
 def world_of(case: Case, library: Library, tell: Tell | None = None) -> World:
     """The world of a case. With one seed in four, its nodes begin with the oldest protocol."""
     usual = Settings(repair_interval_ms=case.repair_interval_ms)
+    if case.short_deadlines:
+        usual = replace(usual, write_deadline_ms=variations.SHORT_GRACE.write_deadline_ms)
     settings = variations.SHORT_GRACE if case.reaps else usual
     world = World(
         case.seed,

@@ -156,6 +156,8 @@ class Case(Struct, frozen=True, kw_only=True):
     few_write_ids: bool = False
     """Whether tombstones, and the ids of a register's writes, are dropped early (`variations.py`)."""
     eager_hedges: bool = False
+    short_deadlines: bool = False
+    """Whether writes and ballots live for 2 s, so that a run does not idle for a minute after a lost disk."""
 
     @property
     def calm(self) -> bool:

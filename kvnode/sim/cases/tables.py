@@ -62,8 +62,6 @@ SHORT_LIMITS = {
     "JOB_SLACK_MS": 200,
 }
 """With these, a run of seconds has a backfill of several pages, and receipts that leave their items."""
-SHORT_BALLOTS = {"BALLOT_LIFE_MS": 2_000, "BALLOTS_DEAD_MS": 4_000}
-"""Where no other clients run: a wiped node votes again after seconds."""
 TIMEOUT_MS, AGAIN_MS, ENDS_WITHIN_MS = 400, 200, 90_000
 
 

@@ -23,9 +23,10 @@ IDLE_EACH, LEAVES_EACH = 8, 30
 LEFT = "the client has left"
 
 SHORT_GRACE = Settings(write_deadline_ms=2_000, grace_ms=4_200, repair_interval_ms=2_000)
+SHORT_BALLOTS = {"BALLOT_LIFE_MS": 2_000, "BALLOTS_DEAD_MS": 4_000}
+"""A wiped node votes again after seconds."""
 SHORT_REAPER_DELAYS = {
-    "BALLOT_LIFE_MS": 2_000,
-    "BALLOTS_DEAD_MS": 4_000,
+    **SHORT_BALLOTS,
     "CLOCK_AHEAD_MAX_MS": 3_000,
     "AUTHOR_AHEAD_MS_MAX": 4_500,
 }
@@ -65,9 +66,8 @@ def vary(case: Case, *, faults: bool) -> Case:
     # The checker of versions follows each tombstone to the end of a run.
     reaps = not rng.randrange(4) and case.load.mode == "strong"
     few_write_ids = not rng.randrange(3) and faults and case.load.mode == "strong"
-    stops = [
-        _stop(rng, case) for _ in range(rng.randrange(3) * (faults and case.load.speaks == MIXED))
-    ]
+    hostile_mix = faults and case.load.speaks == MIXED
+    stops = [_stop(rng, case) for _ in range(rng.randrange(3) * hostile_mix)]
     if few_write_ids and case.load.speaks != MIXED:
         case = _with_hot_keys(rng, case)
     return replace(
@@ -77,6 +77,7 @@ def vary(case: Case, *, faults: bool) -> Case:
         reaps=reaps,
         few_write_ids=few_write_ids,
         eager_hedges=not derive(case.seed, "hedges").randrange(3),
+        short_deadlines=hostile_mix and bool(derive(case.seed, "deadlines").randrange(8)),
     )
 
 
@@ -121,6 +122,7 @@ def limits_of(case: Case) -> dict[str, int]:
     """The limits of `kvnode.config` that a case changes."""
     limits: dict[str, int] = {}
     limits |= SHORT_REAPER_DELAYS if case.reaps else {}
+    limits |= SHORT_BALLOTS if case.short_deadlines else {}
     limits |= FEW_WRITE_IDS if case.few_write_ids else {}
     limits |= EAGER_HEDGES if case.eager_hedges else {}
     return limits
