@@ -134,6 +134,13 @@ class Happening(Struct, frozen=True):
         return (self.about,) if self.about else self.told_by
 
 
+def identity(event: Event) -> tuple[str, int, int | str]:
+    """What tells an event from all others. A restarted node counts its events from 1 again, and its
+    audit records come back under new numbers.
+    """
+    return event.node, event.wall_ms, event.text if event.kind == "audit" else event.number
+
+
 class Filter(Struct, frozen=True):
     """Which events are wanted. What is empty excludes nothing."""
 

@@ -19,7 +19,7 @@ import msgspec
 
 from kvnode import config
 from kvnode.auth.identities import Identities, Principal, fingerprint, password_hash
-from kvnode.auth.roles import NEEDS, UNLOGGED, Action, Role, action_name
+from kvnode.auth.roles import MONITORING, NEEDS, UNLOGGED, Action, Role, action_name
 from kvnode.auth.scopes import Scope, in_no_scope, message_in_scope
 from kvnode.protocol.backup.restores import BeginRestore
 from kvnode.protocol.messages import ClientRequest, Error, Failed, Message
@@ -86,7 +86,7 @@ class Guard:
         if who.scope is not None and not within(who.scope):
             self.refuse("scope", self.denial(who, action))
             return False
-        if least == Role.ADMIN and action not in UNLOGGED:
+        if least == Role.ADMIN and action not in UNLOGGED and action not in MONITORING:
             self._actions.append(f"{who.name} ordered {action_name(action)} {details}".rstrip())
         return True
 
@@ -135,8 +135,11 @@ class Guard:
 
     def take_events(self, now: Millis) -> list[tuple[str, str]]:
         """Kind and text of the events that are due for the log."""
-        events = [("audit", text) for text in self._actions]
-        self._actions.clear()
+        events = []
+        if self._actions:
+            for text, count in Counter(self._actions).items():
+                events.append(("audit", text if count == 1 else f"{text} ({count} times)"))
+            self._actions.clear()
         if self._refusals and now >= self._log_at:
             self._log_at = now + config.REFUSALS_LOG_MS
             events += [

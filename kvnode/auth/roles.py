@@ -39,6 +39,11 @@ UNLOGGED = (
 number with which it was begun, which no event shows: they belong to whoever began it. `AskActivity`
 changes nothing, and a console sends it every second. The restore of a table is logged at its end."""
 
+MONITORING: frozenset[Action] = frozenset(
+    {(REDIS, "slowlog|get"), (REDIS, "slowlog|len"), (REDIS, "client|list"), restores.AskRestore}
+)
+"""Reads that need `admin`. Monitoring tools repeat them all day, so they are not logged either."""
+
 NEEDS: dict[Action, Role] = {
     kind: kind.rules.role for kind in m.MESSAGE_TYPES if kind.rules.role < Role.NODE
 }

@@ -17,6 +17,7 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.protocol import requests as m
 from kvnode.protocol.notifications import WatchKeys
+from kvnode.protocol.requests import ReportDeletion
 from kvnode.protocol.transactions import Transact
 
 SCOPE_FIELDS = ("db", "tables", "channels")
@@ -95,6 +96,7 @@ MESSAGE_RULES: dict[type, Callable[[Scope, Any], bool]] = {
     m.Get: _in_database,
     m.Scan: _in_database,
     m.Explain: _in_database,
+    ReportDeletion: _in_database,
     WatchKeys: _in_database,
     m.Put: _plain_put,
     Transact: _plain_transaction,

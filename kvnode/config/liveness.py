@@ -108,5 +108,15 @@ LATELY_MS = 30_000
 """How often a node remembers the latencies counted so far. The percentiles in its report are of the
 requests since the last time but one: of the last 30 to 60 seconds."""
 
+LOGGED_NAME_BYTES = 80
+"""A longer key or name is cut in a log."""
+AUDIT_RECORDS_MAX = 200
+"""A node stores so many destructive commands. A further one replaces the oldest."""
+AUDIT_UNFINISHED_MAX = 32
+"""Of more destructive commands under way at once, only the first are stored before they end."""
+AUDIT_TEXT_CHARS = 500
+"""The description of such a command is cut to this length, and so is its outcome."""
+AUDIT_REPLY_MS = 600_000
+"""Without a reply for so long, its outcome is recorded as unknown."""
 EVENTS_MAX = 2_048
 """Events that a node remembers. With more the oldest are forgotten."""

@@ -14,6 +14,7 @@ clients say. `driver.py` carries out what a turn owes.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -58,6 +59,7 @@ from kvnode.protocol import messages as m
 from kvnode.protocol.activity import AskActivity, AskHotKeys
 from kvnode.protocol.counts import DOOR_PREFIX
 from kvnode.protocol.history import AskHistory, AskWholeHistory
+from kvnode.protocol.requests import ReportDeletion
 from kvnode.protocol.ring import Member, Partition, Ring
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
 
@@ -298,6 +300,7 @@ class Node:
             from_client(AskHistory, self._observer.on_history),
             from_client(AskWholeHistory, self._observer.on_history),
             from_client(m.Events, self._observer.on_events),
+            from_client(ReportDeletion, self._observer.on_report_deletion),
             from_client(m.DeliverHints, self.hints.on_deliver),
             from_client(m.DropHints, self.hints.on_drop),
             from_client(m.ThrottleHints, self.hints.on_throttle),
@@ -313,6 +316,10 @@ class Node:
             *self._notifications.rows_for_clients(),
             *(row for service in self.services for row in service.rows_for_clients()),
         )
+
+    def intercept(self, kind: type, wrapper: Callable[[Handler, Address, Any], None]) -> None:
+        """Give clients' messages of one kind to `wrapper`, which must pass them on to their handler."""
+        self._from_client[kind] = partial(wrapper, self._from_client[kind])
 
     def _node_table(self) -> dict[type, Handler]:
         """What a member may say, and who acts on it."""

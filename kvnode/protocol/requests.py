@@ -216,6 +216,19 @@ class DeliverHints(Wire, frozen=True, tag=8):
     owner: Text
 
 
+class ReportDeletion(Wire, frozen=True, tag=209):
+    """For the audit trail: the client deletes all keys with a prefix. Answered with `Done`."""
+
+    rules = Rules(Role.WRITE, EpochRule.NONE)
+
+    rid: Rid
+    db: Count
+    prefix: Annotated[bytes, Meta(max_length=config.KEY_BYTES_MAX)]
+    found: Count
+    deleted: Count | None = None
+    """None at the start."""
+
+
 class DropHints(Wire, frozen=True, tag=9):
     """Forget the hints for this owner. That is an operator's decision, which may lose acknowledged
     writes.
@@ -708,6 +721,7 @@ ClientRequest: TypeAlias = (
     | AskHistory
     | AskWholeHistory
     | DeliverHints
+    | ReportDeletion
     | DropHints
     | ThrottleHints
     | RunRepair

@@ -21,6 +21,7 @@ flags.py       the flags of `kvnode run`, also from a file and the environment
 joining.py     how a new node learns of its cluster, or founds it
 vitals.py      the process and the disk in figures
 monitoring/    metrics, probes, and the word to a service manager
+audit.py       the stored record of destructive commands; `destructive.py` finds them
 log.py         the text log
 ending.py      reports of bugs, and an end that does not hang
 clients.py     who is connected, over all protocols

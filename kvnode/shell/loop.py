@@ -28,6 +28,7 @@ from kvnode.protocol.messages import Event, Message
 from kvnode.protocol.redis.pages import PAGED_PROTOCOL
 from kvnode.protocol.types import Address, Millis
 from kvnode.shell.clients import ConnectedClients
+from kvnode.shell.destructive import DestructiveCommands
 from kvnode.shell.doors import MARK, Doors
 from kvnode.shell.ending import BugReports
 from kvnode.shell.faulty import Commits, Injector, Links
@@ -51,6 +52,7 @@ class Loop:
         bugs: BugReports = NOWHERE,
         doors: Doors | None = None,
         monitor: Monitor | None = None,
+        destructive: DestructiveCommands | None = None,
     ) -> None:
         self._node, self._local = node, node.local
         self._bugs = bugs
@@ -61,7 +63,8 @@ class Loop:
         self._sockets.load_protocols(self._local.outbox.fact(RANGES))
         self._local.protocol = self._sockets.negotiation.protocol
         self._tell = tell
-        self._told = 0
+        self._told = self._local.events.restored
+        self._destructive = destructive
         self._neighbours = 0
         """Those that were dialled: changes with the ring, and with who is known outside."""
         self._driver = Driver(node, self._engine, self._transport, self._look)
@@ -216,6 +219,8 @@ class Loop:
         """Before anything leaves: see who reads, and dial new neighbours."""
         if self._monitor is not None:
             self._monitor.on_turn(turn)
+        if self._destructive is not None and self._destructive.active:
+            self._destructive.on_turn(turn)
         if self._transport.unread.timed:
             self._tell_of_cut(self._transport.unread.watch(self._local.now), config.UNREAD_MS_MAX)
         if self._sockets.security is not None:

@@ -31,6 +31,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.topology.heldring import held_ring, removal
 from kvnode.fronts.common.asking import Ask
 from kvnode.fronts.common.connection import Connection
+from kvnode.fronts.common.databases import FLUSH_BEGINS, FLUSH_ENDS
 from kvnode.fronts.dynamodb.connection import HttpConnection, HttpDoor
 from kvnode.fronts.memcached.about import node_stats
 from kvnode.fronts.memcached.connection import MemcachedConnection
@@ -45,8 +46,10 @@ from kvnode.protocol.messages import Event
 from kvnode.protocol.reports import Setting
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.topology import Founder
-from kvnode.protocol.types import MODES
-from kvnode.shell.doors import Doors
+from kvnode.protocol.types import MODES, ClientId
+from kvnode.shell.audit import AuditTrail
+from kvnode.shell.destructive import DestructiveCommands
+from kvnode.shell.doors import MARK, Doors
 from kvnode.shell.ending import BugReports, end_soon, tell_end
 from kvnode.shell.faulty import Injector
 from kvnode.shell.joining import CannotJoin, Founding, ask_for_ring, may_stand_outside
@@ -185,6 +188,7 @@ def assemble(
         functions=FUNCTIONS,
         generation=transport.generation,
     )
+    trail = AuditTrail(local)
     vitals = ProcessVitals(
         engine,
         transport.counters,
@@ -203,7 +207,10 @@ def assemble(
         breakable=faults if launch.allow_faults else None,
         on_bug=lambda sender, message, bug: loop.on_bug(sender, message, bug),
     )
-    doors = open_doors(node, transport, launch.doors, launch.allow_faults) if launch.doors else None
+    destructive = DestructiveCommands(node, trail)
+    doors = None
+    if launch.doors:
+        doors = open_doors(node, transport, launch.doors, launch.allow_faults, destructive)
     if "redis" in launch.doors:
         node.membership.redis = told_door(launch.me.address, launch.doors["redis"].advertised)
     loop = Loop(
@@ -213,6 +220,7 @@ def assemble(
         BugReports(launch.reports),
         doors,
         launch.monitor,
+        destructive=destructive,
     )
     if launch.monitor is not None:
         launch.monitor.attach(node, transport.unread)
@@ -248,7 +256,11 @@ def told_door(listen_at: str, door: str) -> str:
 
 
 def open_doors(
-    node: Node, transport: Transport, places: Mapping[str, Place], allow_faults: bool
+    node: Node,
+    transport: Transport,
+    places: Mapping[str, Place],
+    allow_faults: bool,
+    destructive: DestructiveCommands | None = None,
 ) -> Doors:
     """Let other clients in: protocol -> where. Raises `CannotServe`."""
     guide = Guide(
@@ -281,6 +293,8 @@ def open_doors(
     admit = security.admit if security else None
 
     def tell(connection: Connection, ask: Ask) -> Reply:
+        if destructive is not None and ask.name in (FLUSH_BEGINS, FLUSH_ENDS):
+            destructive.on_flush(ClientId(MARK + b"%d" % connection.number), ask)
         if ask.name == b"STATS":
             connections = len(doors.visitors)
             return node_stats(

@@ -252,3 +252,10 @@ def test_a_memcached_user_is_refused_exactly_what_is_above_its_role(role: Role) 
 def test_the_data_of_a_refused_set_is_no_command_and_noreply_holds() -> None:
     reader = memcached_as(Role.READ)
     assert say(reader, b"set k 0 0 7 noreply", b"version", b"nosuch", b"") == b"ERROR\r\n" * 2
+
+
+def test_monitoring_is_not_logged_and_repeated_orders_make_one_line() -> None:
+    guard = new_guard()
+    for command in ["slowlog|len", "slowlog|reset"] * 3_000:
+        assert guard.permits(PEOPLE[Role.ADMIN], ("redis", command))
+    assert guard.take_events(0) == [("audit", "admin-user ordered SLOWLOG RESET (3000 times)")]

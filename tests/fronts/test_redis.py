@@ -278,13 +278,14 @@ def test_all_keys_are_deleted_where_the_operator_allows_it() -> None:
     connection = RedisConnection(1)
     connection.receive(b"FLUSHALL\r\n")
     dialogue: list[tuple[Question, Reply]] = [
-        (Ask(b"FLUSHALL"), OK),
+        (Ask(b"FLUSHALL", (b"%d" % STORED,)), OK),
         (Walk(STORED, most=config.FLUSH_KEYS, thorough=True), (b"b", (b"a", b"b"))),
         (Run(b"a", b"DEL"), 1),
         (Run(b"b", b"DEL"), 1),
         (Walk(STORED, most=config.FLUSH_KEYS, thorough=True), (b"c", (b"b", b"c"))),
         (Run(b"b", b"DEL", mode=EVENTUAL, force=True), 1),
         (Walk(STORED, b"b", most=config.FLUSH_KEYS, thorough=True), (b"", ())),
+        (Ask(b"FLUSHED", (b"2", b"")), OK),
     ]
     while not (due := connection.take()).output:
         for number, question in due.questions:
@@ -298,7 +299,7 @@ def test_a_flush_that_fails_after_its_first_page_does_not_say_that_nothing_was_d
     """Some keys are gone."""
     connection = RedisConnection(1)
     connection.receive(b"FLUSHALL\r\n")
-    for number, answer in enumerate([OK, (b"a", (b"a",)), 1, DOWN]):
+    for number, answer in enumerate([OK, (b"a", (b"a",)), 1, DOWN, OK]):
         connection.take()
         connection.answer(number, answer)
     assert connection.take().output.startswith(b"-UNSURE")

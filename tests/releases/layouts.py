@@ -115,6 +115,7 @@ def protocol() -> Layout:
 
 def data_format() -> Layout:
     """The tables, the heads of rows, the record, and each type that a storing package decodes."""
+    from kvnode.shell.audit import AuditRecord
     from kvnode.shell.disk import directory
     from kvnode.shell.disk import format as rows
 
@@ -123,7 +124,7 @@ def data_format() -> Layout:
     return {
         **{f"table:{sql.partition('(')[0].split()[-1]}": sql for sql in (*tables, directory.META)},
         **{f"row:{name}": head.format for name, head in heads.items()},
-        **layout_of({"record": Record, **dict(sorted(_decoded_types()))}),
+        **layout_of({"record": Record, "audit": AuditRecord, **dict(sorted(_decoded_types()))}),
     }
 
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -236,17 +238,23 @@ def delete_question(given: Parameters) -> str:
 
 def delete_prefix(ctl: Ctl, prefix: str, w: str | None, *, yes: bool, dry_run: bool) -> None:
     """Delete every key that begins with the prefix, each in the mode in which it was written."""
+    from kvctl.operate.deletions import report_deletion
     from kvctl.output import Table, View, show, tally
 
-    found = [item.key for item in ctl.client().scan(ctl.prefix(prefix), thorough=True)]
+    start = ctl.prefix(prefix)
+    found = [item.key for item in ctl.client().scan(start, thorough=True)]
     verb = "begins" if len(found) == 1 else "begin"
     what = f"delete {tally(len(found), 'key')} that {verb} with '{show(prefix)}'"
     if dry_run:
         data: Object = {"dry_run": True, "would": what, "risks": [], "keys": len(found)}
         return ctl.show(View("delete.many", data, Table(("WOULD",), ((what,),))))
-    if found:
-        ctl.confirm(what, yes=yes)
-    return delete_all(ctl, found, w, None)
+    if not found:
+        return delete_all(ctl, found, w, None)
+    ctl.confirm(what, yes=yes)
+    report = partial(report_deletion, ctl.client(), start, len(found))
+    if not report():
+        ctl.note("no node has recorded this deletion in its audit log")
+    return delete_all(ctl, found, w, None, report=report)
 
 
 def refuse_nodes(keys: Sequence[str], *, yes: bool) -> None:
@@ -261,12 +269,18 @@ def refuse_nodes(keys: Sequence[str], *, yes: bool) -> None:
 
 
 def delete_all(
-    ctl: Ctl, found: list[bytes], w: str | None, mode: str | None, *, blind: bool = False
+    ctl: Ctl,
+    found: list[bytes],
+    w: str | None,
+    mode: str | None,
+    *,
+    blind: bool = False,
+    report: Callable[[int], object] | None = None,
 ) -> None:
     """Delete keys in batches.
 
     If this is done `blind`, nobody has read the keys: they may have had no value. Raises the first
-    error after all of them were tried.
+    error after all of them were tried. `report` gets the number of deleted keys.
     """
     from kvctl.output import Table, View, show, tally
 
@@ -275,6 +289,8 @@ def delete_all(
     for batch in (found[i : i + CHUNK] for i in range(0, len(found), CHUNK)):
         told = client.delete_many(batch, w=w, mode=mode)
         errors += [(k, error) for k, error in told.items() if isinstance(error, KvError)]
+    if report is not None:
+        report(len(found) - len(errors))
     figures: Object = {
         "deleted": len(found) - len(errors),
         "failed": len(errors),

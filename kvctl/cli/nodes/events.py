@@ -97,12 +97,11 @@ def _follow(
     """Print the last events and all new ones until Ctrl-C. Facts that were told a moment ago are not
     told again.
     """
-    from kvctl.facts.happenings import SAME_MS, happenings
+    from kvctl.facts.happenings import SAME_MS, happenings, identity
     from kvctl.output import TABULAR, schema, to_json, write_rows
     from kvctl.render.cluster import event_json, events_view, happening_row, last_of
 
-    # A node counts its events from 1 again when it restarts, so the number alone is not enough.
-    seen = {(e.node, e.number, e.wall_ms) for e in found}
+    seen = {identity(e) for e in found}
     told: dict[str, int] = {}
     last = last_of(limit)
     columns = events_view(()).table.columns
@@ -124,9 +123,5 @@ def _follow(
         time.sleep(pause_s)
         found, last = [], slice(None)
         with suppress(KvError):
-            found = [
-                e
-                for e in _all(ctl)
-                if (e.node, e.number, e.wall_ms) not in seen and wanted.wants(e)
-            ]
-        seen |= {(e.node, e.number, e.wall_ms) for e in found}
+            found = [e for e in _all(ctl) if identity(e) not in seen and wanted.wants(e)]
+        seen |= {identity(e) for e in found}

@@ -19,6 +19,7 @@ from kvctl.console.model.progress import exchanges_left
 from kvctl.console.model.rates import LastReport, Rates, percentiles, rates_of, total
 from kvctl.console.model.sample import NodeProcess, Sample, cluster_report
 from kvctl.facts.faults import Told
+from kvctl.facts.happenings import identity
 from kvctl.facts.health import DOWN, UP, Held, held, sights
 from kvctl.facts.quorums import Quorums, quorums_of
 from kvctl.facts.shape import settled
@@ -426,6 +427,8 @@ def _joined(old: tuple[Event, ...], new: Sequence[Event]) -> tuple[Event, ...]:
     """Merge events in the order of time."""
     if not new:
         return old
+    recorded = {identity(event) for event in old if event.kind == "audit"}
+    new = [event for event in new if identity(event) not in recorded]
     return tuple(sorted((*old, *new), key=lambda e: (e.wall_ms, e.node, e.number))[-EVENTS_MAX:])
 
 

@@ -14,6 +14,7 @@ from msgspec import Struct
 from kvctl.console.model.recording import Recording
 from kvctl.console.model.troubles import availability_of
 from kvctl.console.model.view import ClusterView, Point, Window, advance
+from kvctl.facts.happenings import identity
 from kvctl.facts.health import DOWN
 from kvctl.output import Object, utc
 from kvnode.protocol.requests import Event
@@ -123,9 +124,7 @@ def summarise(recording: Recording) -> Summary:
         gap = view.at_ms - before
         _take(found, view, gap if 0 <= gap <= GAP_MS_MAX else 0, before)
         windows |= {(w.id, w.since_ms): w for w in view.windows}
-        events |= {
-            (e.node, e.number, e.wall_ms): e for e in view.sample.events if e.kind not in NOISE
-        }
+        events |= {identity(e): e for e in view.sample.events if e.kind not in NOISE}
     found.windows = tuple(sorted(windows.values(), key=lambda w: w.since_ms))
     found.events = sorted(events.values(), key=lambda e: (e.wall_ms, e.node, e.number))[:EVENTS_MAX]
     found.cluster = view.ring.cluster if view.ring is not None else ""

@@ -44,7 +44,7 @@ from kvnode.protocol.messages import (
 )
 from kvnode.protocol.redis.pages import without_heads
 from kvnode.protocol.replication import UNREADABLE
-from kvnode.protocol.requests import HEDGING_PROTOCOL
+from kvnode.protocol.requests import HEDGING_PROTOCOL, Done, ReportDeletion
 from kvnode.protocol.ring import Member, hash_slot
 from kvnode.protocol.types import NO_BALLOT, Address, Millis, NodeId, decode_record
 
@@ -256,6 +256,10 @@ class Observer:
         local = self._local
         rows = HistoryRows(ask.rid, local.cluster_wall, ask.step_s, problem="it keeps no history")
         local.outbox.send(client, rows)
+
+    def on_report_deletion(self, client: Address, report: ReportDeletion) -> None:
+        """Confirm the report once the record that the shell makes of it is durable."""
+        self._local.outbox.ack(client, Done(report.rid, 1))
 
     def on_events(self, client: Address, ask: Events) -> None:
         """What happened here."""

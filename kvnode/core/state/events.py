@@ -1,7 +1,7 @@
 """Events: what happened on this node, told for people, and the traces of its last exchanges.
 
 Promises: the newest events are kept in order, under numbers that never repeat in one boot.
-Never: records anything for a single request.
+Never: records a get or a put.
 """
 
 from __future__ import annotations
@@ -14,6 +14,8 @@ from kvnode.protocol.messages import Event
 from kvnode.protocol.reports import ExchangeTrace
 from kvnode.protocol.types import NodeId, WallMillis
 
+AUDIT = "audit"
+
 
 class EventLog:
     """Events of one node."""
@@ -21,6 +23,9 @@ class EventLog:
     def __init__(self, node: NodeId) -> None:
         self._node = node
         self._events: deque[Event] = deque(maxlen=config.EVENTS_MAX)
+        self._protected: deque[Event] = deque(maxlen=config.AUDIT_RECORDS_MAX)
+        self.restored = 0
+        """The events up to this number are from earlier boots, and were logged then."""
         self.number = 0
         """The number of the newest event."""
         self._repairs: dict[int, tuple[int, ExchangeTrace]] = {}
@@ -29,24 +34,24 @@ class EventLog:
         self._checks: dict[int, tuple[int, ExchangeTrace]] = {}
         """The same for exchanges that repaired none, which would soon push the others out."""
 
-    def add(self, wall: WallMillis, kind: str, text: str) -> None:
-        """Remember that something happened."""
+    def add(self, wall: WallMillis, kind: str, text: str, *, protected: bool = False) -> None:
+        """Remember that something happened. Only `protected` events displace one of their sort."""
         self.number += 1
-        self._events.append(
-            Event(
-                number=self.number,
-                wall_ms=wall,
-                node=self._node,
-                kind=kind,
-                text=text[: config.TEXT_CHARS_MAX],
-            )
+        event = Event(
+            number=self.number,
+            wall_ms=wall,
+            node=self._node,
+            kind=kind,
+            text=text[: config.TEXT_CHARS_MAX],
         )
+        (self._protected if protected else self._events).append(event)
 
     def after(self, number: int) -> tuple[Event, ...]:
         """All events after the one with this number."""
         if number >= self.number:
             return ()
-        return tuple(event for event in self._events if event.number > number)
+        later = [event for event in (*self._protected, *self._events) if event.number > number]
+        return tuple(sorted(later, key=lambda event: event.number))
 
     def add_trace(self, trace: ExchangeTrace) -> None:
         """Remember an exchange that is over. Its event, if it has one, was added just before."""

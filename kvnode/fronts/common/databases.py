@@ -6,7 +6,7 @@ they ask for. Never: flushes unless the node allows it.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -28,6 +28,23 @@ from kvnode.fronts.common.asking import (
 from kvnode.protocol.redis.databases import MARK, stored_key
 from kvnode.protocol.transactions import SCRIPT
 from kvnode.protocol.types import EVENTUAL
+
+FLUSH_BEGINS = b"FLUSHALL"
+"""Asks whether a flush is allowed. Its argument is the database."""
+FLUSH_ENDS = b"FLUSHED"
+"""Tells the number of deleted keys, and the error if there is one."""
+
+
+class FlushProgress:
+    """How many keys a flush has deleted."""
+
+    def __init__(self) -> None:
+        self.deleted = 0
+
+    def count(self, replies: Sequence[Reply]) -> Problem | None:
+        """Count the replies to deletes, and return the first error among them."""
+        self.deleted += sum(not isinstance(reply, Problem) for reply in replies)
+        return first_problem(replies)
 
 
 def in_database(request: Request, db: int) -> Request:
@@ -60,11 +77,20 @@ def flush(db: int) -> Request:
     """FLUSHDB, and with `STORED` FLUSHALL: deletes every key that it finds, one by one, if the node
     says that this is allowed.
     """
-    allowed, walk = Ask(b"FLUSHALL"), Walk(db, most=config.FLUSH_KEYS, thorough=True)
-    return Then(allowed, lambda reply: _flush_from(walk) if reply == OK else Known(reply))
+    walk = Walk(db, most=config.FLUSH_KEYS, thorough=True)
+    progress = FlushProgress()
+
+    def begin(reply: Reply) -> Request:
+        return Then(_flush_from(walk, progress), end) if reply == OK else Known(reply)
+
+    def end(reply: Reply) -> Request:
+        error = reply.text.encode(errors="replace") if isinstance(reply, Problem) else b""
+        return Then(Ask(FLUSH_ENDS, (b"%d" % progress.deleted, error)), lambda _: Known(reply))
+
+    return Then(Ask(FLUSH_BEGINS, (b"%d" % db,)), begin)
 
 
-def _flush_from(walk: Walk) -> Request:
+def _flush_from(walk: Walk, progress: FlushProgress) -> Request:
     """Deletes the keys of a page, each in its own mode. Then it reads the page again: what is left of
     them are values of mode `eventual` beside strong keys, which keep a cluster from being empty.
     """
@@ -73,13 +99,10 @@ def _flush_from(walk: Walk) -> Request:
         match page:
             case (bytes(after), tuple(found)):
                 keys = {key: stored_key(walk.db, key) for key in found if isinstance(key, bytes)}
-                rest = _flush_from(walk._replace(after=after)) if after else Known(OK)
+                rest = _flush_from(walk._replace(after=after), progress) if after else Known(OK)
                 again = _delete_strays(walk, keys, rest)
-                return (
-                    _delete_all([Run(key, b"DEL") for key in keys.values()], again)
-                    if keys
-                    else rest
-                )
+                runs = [Run(key, b"DEL") for key in keys.values()]
+                return _delete_all(runs, again, progress.count) if runs else rest
             case Problem() if walk.after:
                 return Known(in_part(page))
             case _:
@@ -106,10 +129,12 @@ def _delete_strays(walk: Walk, deleted: Mapping[bytes, bytes], rest: Request) ->
     return Then(walk, delete)
 
 
-def _delete_all(runs: Sequence[Run], rest: Request) -> Request:
+def _delete_all(
+    runs: Sequence[Run], rest: Request, join: Callable[[Sequence[Reply]], Reply] = first_problem
+) -> Request:
     """Carries out these deletes, then goes on with the rest."""
 
     def check(problem: Reply) -> Request:
         return Known(in_part(problem)) if isinstance(problem, Problem) else rest
 
-    return Then(Fan(tuple(runs), first_problem), check)
+    return Then(Fan(tuple(runs), join), check)

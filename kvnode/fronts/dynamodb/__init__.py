@@ -19,5 +19,6 @@ capacity.py     consumed capacity, and `fault throttle`
 jobs.py         backfill, deletion of dropped keys, time to live
 restore.py      a table that comes back from a backup
 scopes.py       which calls a scoped identity may make
+destructive.py  which calls go into the audit trail
 sizes.py        estimates of item counts and sizes
 """

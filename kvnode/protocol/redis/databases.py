@@ -56,6 +56,23 @@ def client_key(stored: bytes) -> bytes:
     return stored if stored < MARK else split_key(stored)[1]
 
 
+def quoted(name: bytes) -> str:
+    """A key or a client's name for a log: in quotes, with escapes, and cut if it is long."""
+    shown = name[: config.LOGGED_NAME_BYTES]
+    try:
+        text = repr(shown.decode())
+    except UnicodeDecodeError:
+        text = repr(shown)[1:]
+    return text if shown == name else f"{text}..."
+
+
+def key_text(stored: bytes) -> str:
+    """A stored key for a log."""
+    db, key = split_key(stored)
+    places = {0: "", TABLES: " of a DynamoDB table", PAGES: " (a page of a collection)"}
+    return quoted(key) + places.get(db, f" in database {db}")
+
+
 def context_key(stored: bytes) -> bytes:
     """The bytes to which the contexts of a stored key are bound: in database 0, the client's key."""
     db, key = split_key(stored)
