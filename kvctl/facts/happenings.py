@@ -104,7 +104,9 @@ KIND_LEVELS = dict.fromkeys(
     ),
     WARNING,
 )
-GOOD = re.compile(r".*(again|is over|is healed|casts ballots in all its partitions)")
+GOOD = re.compile(
+    r".*(again|is over|is healed|casts ballots in all its partitions|recovered \d+ strong keys?)"
+)
 """Texts that say that a trouble has ended."""
 LOST, FOUND = "{} lost sight of {}", "{} found {} again"
 """What the two sides of a split say of each other."""

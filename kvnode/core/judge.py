@@ -80,7 +80,7 @@ class Judge:
         count = known.count + 1 if known is not None else 1
         self._told[of] = Nonsense(of[0], of[1], count, local.wall)
         if known is None or local.wall - known.last_ms >= config.NONSENSE_TOLD_MS:
-            local.event("nonsense", f"a message of {of[0] or 'a client'} was dropped: {of[1]}")
+            local.event("nonsense", f"dropped a message from {of[0] or 'a client'}: {of[1]}")
 
     def told(self) -> tuple[Nonsense, ...]:
         """What was dropped lately, by sender and reason."""

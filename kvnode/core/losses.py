@@ -49,14 +49,10 @@ class Losses:
         local.standing.incomplete = {slot >> routes.shift for slot in alone}
         local.outbox.note(LOST_LEAVES, encode_leaves(alone))
         if alone:
-            local.event(
-                "damage", "rows are lost of which no other node has a copy: see kvctl check"
-            )
+            local.event("damage", "rows are lost, and they have no replica: see kvctl check")
         partitions = {slot >> routes.shift for slot in leaves.keys() - alone.keys()}
         if partitions := set(filter(routes.holds, partitions)):
-            text = (
-                f"{len(partitions)} partitions may lack rows that cannot be named, and are refilled"
-            )
+            text = f"{len(partitions)} partitions may have lost rows; refilling them from replicas"
             local.event("damage", text)
             local.standing.lost_at = local.now
             self._on_lost(partitions)
@@ -77,5 +73,5 @@ class Losses:
         if partitions := self._local.standing.incomplete:
             self._local.standing.incomplete = set()
             self._local.outbox.note(LOST_LEAVES, b"")
-            self._local.event("damage", "an operator gave up the rows that only this node had")
+            self._local.event("damage", "an operator accepted the loss of rows that had no replica")
         return partitions

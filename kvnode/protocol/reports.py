@@ -226,7 +226,7 @@ class Stranger(Struct, frozen=True, array_like=True, gc=False):
     @property
     def text(self) -> str:
         """All this, for people."""
-        return f"a stranger answers at {self.address}, the address of {self.node}: {self.who}"
+        return f"the wrong node answers at {self.address}, the address of {self.node}: {self.who}"
 
 
 class Setting(Struct, frozen=True, array_like=True, gc=False):

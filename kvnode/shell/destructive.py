@@ -24,7 +24,7 @@ from kvnode.protocol.dynamodb.messages import TableReply, TableRequest
 from kvnode.protocol.redis.databases import STORED, quoted
 from kvnode.protocol.requests import ReportDeletion
 from kvnode.protocol.types import Address, Millis
-from kvnode.shell.audit import AuditTrail, AuditOutcome
+from kvnode.shell.audit import AuditOutcome, AuditTrail
 from kvnode.shell.clients import CLOSED
 from kvnode.shell.guests import address_text
 

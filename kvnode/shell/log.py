@@ -32,7 +32,7 @@ LEVELS = {name: getattr(logging, name.upper()) for name in ("debug", "info", "wa
 STDERR = 2
 EVENT_LEVELS = (
     (logging.DEBUG, re.compile(r"repair: partition \d+ with \S+ given up")),
-    (logging.ERROR, re.compile(r"clock: .*set it right|nonsense: .*a bug in kvnode")),
+    (logging.ERROR, re.compile(r"clock: .*correct the system time|nonsense: .*a bug in kvnode")),
     (
         logging.WARNING,
         re.compile(r"liveness: .*-> down|hints: .*(damaged|dropped)|moves: .*is down"),
@@ -45,7 +45,9 @@ EVENT_LEVELS = (
     ),
     (
         logging.WARNING,
-        re.compile(r"(oversized|script|stall|unread|unreadable):|votes: an operator|disk: is full"),
+        re.compile(
+            r"(oversized|script|stall|unread|unreadable):|votes: an operator|disk: the disk is full"
+        ),
     ),
 )
 """The level of an event, by the first pattern that `KIND: TEXT` matches. All others are `info`."""

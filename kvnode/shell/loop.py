@@ -134,7 +134,7 @@ class Loop:
             self.failure = str(failed)
         except Exception as bug:  # noqa: BLE001 -- whatever it is, its own state may be wrong now: it must not go on
             self.failure = (
-                f"{self._node.id} stops, for there is a bug in kvnode: {self._bugs.write(bug)}. "
+                f"{self._node.id} stops because of a bug in kvnode: {self._bugs.write(bug)}. "
                 "Start it again: what it acknowledged is on its disk"
             )
         finally:
@@ -230,7 +230,7 @@ class Loop:
             while self._doors.bugs:
                 why = self._bugs.write(self._doors.bugs.pop())
                 self._local.event(
-                    "nonsense", f"a client was disconnected for a bug in kvnode, {why}"
+                    "nonsense", f"a client was disconnected because of a bug in kvnode, {why}"
                 )
             while self._doors.warnings:
                 self._local.event(*self._doors.warnings.pop(0))
@@ -251,9 +251,7 @@ class Loop:
         if node.shaping.neighbours != self._neighbours:
             self._neighbours = node.shaping.neighbours
             for peer in self._sockets.join_ring(node.ring, node.shaping.outsiders.members()):
-                self._local.event(
-                    "address", f"{peer} has an address that cannot be dialled: it is told nothing"
-                )
+                self._local.event("address", f"cannot connect to {peer}: its address is invalid")
 
     def _tell_of_cut(self, cut: int, silent_ms: int, who: str = "") -> None:
         """Report clients that were disconnected because they ask and do not read. `who` is the only

@@ -30,6 +30,7 @@ from kvnode.protocol import messages as m
 from kvnode.protocol.notifications import Publication, WatchKeys
 from kvnode.protocol.redis.databases import STORED, TABLES, stored_key
 from kvnode.protocol.reports import Setting
+from kvnode.protocol.requests import ReportDeletion
 from kvnode.protocol.transactions import HOLD, SCRIPT, KeyStep
 from tests.harness.fronts.logins import PEOPLE, USERS, memcached_as, redis_as, say
 from tests.harness.kvctl.reports import cluster, report
@@ -111,7 +112,7 @@ def test_every_message_needs_a_database_of_the_scope_or_is_denied():
         m.Explain(1, b"k", 9),
         WatchKeys(1, b"", True, 0, 9),
     )
-    samples = put, transaction, *reads
+    samples = put, transaction, ReportDeletion(1, 1, b"k", 1), *reads
     assert MESSAGE_RULES.keys() == {m.Hello, *map(type, samples)}
     for sample in samples:
         assert [db for db in range(STORED, TABLES + 1) if passes(replace(sample, db=db))] == [1, 2]

@@ -89,9 +89,7 @@ def test_a_full_disk_stops_a_transfer_which_says_so_and_goes_on_once_there_is_ro
     full = four("fault", "full-disk", "n4", "--for", "60s", "--yes")
     assert full.code == 0, full.errors
     assert eventually(lambda: "disk is full" in four("node", "logs", "n4").text, 20)
-    assert eventually(
-        lambda: told_of(four, "wait for n4, which is to own them next and is down"), 20
-    )
+    assert eventually(lambda: told_of(four, "cannot move to n4, which is down"), 20)
     status = four("status", "-o", "table")
     assert "n4 waits: it is down" in status.text and "kvctl node start n4" in status.text
     waiting = four("wait", "ring-ready", "--timeout", "100ms")
@@ -101,7 +99,7 @@ def test_a_full_disk_stops_a_transfer_which_says_so_and_goes_on_once_there_is_ro
     assert four("node", "start", "n4").code == 0  # at the pace of its settings
     ready = four("wait", "ring-ready", "--timeout", "60s")
     assert ready.code == 0, ready.errors
-    assert eventually(lambda: told_of(four, "n4 is waited for no more"))
+    assert eventually(lambda: told_of(four, "moves no longer wait for n4"))
     assert members(four)["n4"] == "normal"
     all_there(four)
 

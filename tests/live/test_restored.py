@@ -56,7 +56,7 @@ def test_a_restored_directory_answers_nothing_old_and_is_made_whole(tmp_path: Pa
                     except KvError as error:
                         answers.add(type(error))
                 time.sleep(0.005)  # a refusal comes at once, and the nodes need the processor
-                if not recognised and "is a copy from the past" in cluster.log("n1"):
+                if not recognised and "is an old copy" in cluster.log("n1"):
                     recognised = time.monotonic()
                 assert time.monotonic() - begun < WITHIN_S, (
                     f"never recognised: {cluster.log('n1')[-2000:]}"

@@ -107,7 +107,9 @@ def test_nearly_full_disks_refuse_new_data_and_serve_the_rest(c):
             kv.put(mode, b"larger")
         assert kv.get(mode).value == b"v"
         kv.delete(mode)
-        assert eventually(lambda: sum("disk: is full" in line for line in c.events()) >= 3, 30)
+        assert eventually(
+            lambda: sum("disk: the disk is full" in line for line in c.events()) >= 3, 30
+        )
         c.heal()
         kv.put(mode, b"larger")
 

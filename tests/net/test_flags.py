@@ -162,7 +162,11 @@ def test_a_full_log_file_is_rotated_and_the_oldest_goes(
     [
         ("liveness", "n2: suspect -> down (suspected by n1, n3)", logging.WARNING),
         ("liveness", "n2: down -> up", logging.INFO),
-        ("clock", "this node's clock is 90 s behind its peers': set it right", logging.ERROR),
+        (
+            "clock",
+            "this node's clock is 90 s behind its peers': correct the system time",
+            logging.ERROR,
+        ),
         ("clock", "this node's clock agrees with its peers' again", logging.INFO),
         ("repair", "partition 7 with n2 given up at root: it cannot be reached", logging.DEBUG),
     ],

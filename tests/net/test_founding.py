@@ -56,11 +56,11 @@ def test_two_clusters_founded_by_the_same_flags_are_two_clusters(nodes: Nodes) -
         kv.put("old", b"v", w="all")
     nodes.stop(*nodes.processes)
     nodes.found()
-    assert "stranger" not in nodes.log("n2") + nodes.log("n3")
+    assert "wrong node" not in nodes.log("n2") + nodes.log("n3")
 
     nodes.stop("n1")
     nodes.start("n1", disk="n1-old")
-    nodes.logged("n2", f"a stranger answers at {nodes.at['n1']}")
+    nodes.logged("n2", f"the wrong node answers at {nodes.at['n1']}")
     with Client(",".join(nodes.at.values()), 10) as kv:
         assert not list(kv.scan())
         kv.put("new", b"v")

@@ -62,7 +62,7 @@ def test_a_stranger_at_the_address_of_a_member_costs_no_write_and_is_named(
             assert "restart this program" in raised.value.hint
             assert "with --join" in prod.log("empty")
 
-    named = f"a stranger answers at {prod.at['n3']}, the address of n3: n3 of cluster local"
+    named = f"the wrong node answers at {prod.at['n3']}, the address of n3: n3 of cluster local"
     assert prod.logged("n1", named)["level"] == "warning"
     check = kvctl("check", "--connect", everybody)
     assert (check.code, f"[FAIL] addresses: {named}" in check.text) == (11, True), check.text

@@ -98,7 +98,7 @@ def test_a_broken_invariant_ends_the_process_within_two_seconds_with_its_reason(
     node = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
     assert node.stderr is not None
     line = ""
-    while "stops, for there is a bug" not in line:
+    while "stops because of a bug" not in line:
         line = node.stderr.readline()
         assert line, "it ended without a word"
     try:

@@ -61,7 +61,9 @@ def test_a_rebuild_takes_an_interrupted_flush_for_no_damage(number, tmp_path):
     (tmp_path / "table.db.new").touch()
     with opening(tmp_path, NO_FLUSH) as engine:
         rot.flush(engine)
-        assert engine.health.outcome == "108 rows are kept and 0 are damaged"
+        assert engine.health.outcome == (
+            "restored 40 rows from intact pages and 68 from the commit log; 0 must come from replicas"
+        )
         assert_whole(engine)
 
 

@@ -111,8 +111,10 @@ class Hints:
             self.kept.drop(owner, key)
             self.miss(local.routes.partition(key), owner)
         if old:
-            text = "they may have been delivered, and deleted since"
-            local.event("hints", f"{len(old)} hints came with an old copy of this disk: {text}")
+            text = "their keys may have been deleted since"
+            local.event(
+                "hints", f"{len(old)} hints from an old copy of this disk are discarded: {text}"
+            )
 
     def _tell_of_lost(self) -> None:
         """Report damaged hints. If their writes are anywhere, they are on the other owners, and

@@ -130,7 +130,7 @@ class Scrubber:
         health = self._health
         if self._told != (health.damage, health.waits):
             self._told = health.damage, health.waits
-            text = f"the table is damaged ({health.damage}), and is rebuilt from its good rows"
+            text = f"the table is damaged ({health.damage}); rebuilding it from its intact rows"
             self._local.event("damage", health.waits or text)
 
     def _walk(self, now: Millis) -> None:
@@ -191,7 +191,9 @@ class Scrubber:
         if damaged or leaf in self._damaged:
             self._track(leaf, frozenset(damaged))
         if not rows.damaged() and leaf_hash(rows.entries()) != local.store.tree.hash(Span(leaf, 1)):
-            local.event("scrub", f"the rows of leaf {leaf} do not add up to its hash")
+            local.event(
+                "scrub", f"checksum mismatch in key range {leaf}: rows are missing or outdated"
+            )
             local.counters["leaves_mended"] += 1
             self._lose(leaf_set([leaf]))
             local.store.mend_leaf(leaf)

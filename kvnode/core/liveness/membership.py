@@ -363,7 +363,8 @@ class Membership:
                 seen.arrivals.forgive(passed)
         if stalled:
             self._local.event(
-                "stall", f"this node stood still for {passed:.0f} ms: no one is convicted for it"
+                "stall",
+                f"this process did not run for {passed:.0f} ms: it was paused, or the machine was busy",
             )
 
     def _notice_silence(self) -> None:
@@ -421,7 +422,9 @@ class Membership:
         if oldest:
             self._kept.note(oldest, now)
         if (full := bool(local.store.fullness)) != me.disk_full:
-            local.event("disk", "is full: no new data is taken" if full else "has room again")
+            local.event(
+                "disk", "the disk is full; refusing new data" if full else "the disk has room again"
+            )
         self._me = Alive(
             node=me.node,
             incarnation=me.incarnation,
@@ -512,7 +515,7 @@ class Membership:
             if wrong
             else ""
         )
-        why = f"this node's clock is {off}: set it right" if wrong else ""
+        why = f"this node's clock is {off}: correct the system time" if wrong else ""
         if local.standing.refuse("clock", why):
             local.event("clock", why or "this node's clock agrees with its peers' again")
 

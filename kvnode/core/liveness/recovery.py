@@ -294,8 +294,8 @@ class Recovery:
         if now >= self._next_note:
             if self._cut and not self._next_note:
                 text = (
-                    "the power went, or the process died, below durability fsync: writes may be "
-                    "lost here"
+                    "unclean shutdown with a durability weaker than fsync: this node may have "
+                    "lost recent writes"
                 )
                 local.event("amnesia", text)
             self._next_note = now + config.ALIVE_NOTE_MS

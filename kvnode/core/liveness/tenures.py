@@ -229,8 +229,8 @@ class Tenures:
                 return self._accuse(
                     sender,
                     f"{sender} remembers turn {tenure.turn} of this process, which is at "
-                    f"{self._mine.turn}: it "
-                    "was set back in time with its memory. Start it again: it fetches the rest "
+                    f"{self._mine.turn}: it was resumed "
+                    "from a memory snapshot. Start it again: it fetches the rest "
                     "from the others",
                 )
             self._witnesses.vouch(sender)
@@ -247,12 +247,14 @@ class Tenures:
                 sender,
                 f"{sender} has heard another process speak as {local.me} since this one began: one "
                 f"of them runs "
-                "on a copy of the other's disk. End the one that is not to be, then start the "
-                "other again",
+                "on a copy of the other's disk. Stop the copy, "
+                "then restart the original",
             )
         if tenure.number - self._mine.number > config.TENURE_LEAP_MAX or sender in self._believed:
             return self._on_doubt(
-                sender, "DiskRemembered", f"it remembers a tenure {tenure.number} of {local.me}"
+                sender,
+                "DiskRemembered",
+                f"it names an impossible run {tenure.number} of {local.me}",
             )
         return self._lose(sender, tenure)
 
@@ -287,9 +289,8 @@ class Tenures:
             # What was deleted since the copy was made may have been reaped everywhere, and this copy
             # would bring it back.
             why = (
-                f"{sender} remembers {local.me} for {missed // 1000} s longer than this disk does: "
-                f"it is a copy "
-                "from the past, too old to be brought up to date. Move the data directory away, keep it, "
+                f"according to {sender}, the disk of {local.me} lacks the last {missed // 1000} s: it is "
+                "an old copy, too old to be brought up to date. Move the data directory away, keep it, "
                 "and start with an empty one. Keys that have no other copy must come from a backup"
             )
             self._accuse(sender, why)
@@ -300,14 +301,15 @@ class Tenures:
             if self.halt or self._witnesses.awaited:
                 self._note_unheard(unheard=True)
                 return self._stand_aside(
-                    f"{sender} alone says that this disk is too old a copy: others are asked"
+                    f"{sender} reports that this disk is outdated; waiting for another member to confirm"
                 )
             self._stand_aside("")
             # Nobody agrees. If tombstones had been reaped, all other owners would remember this
             # member for as long.
-        what = "is new" if self._new else f"is a copy from the past, and lacks {missed // 1000} s"
+        what = "is new" if self._new else f"is an old copy that lacks {missed // 1000} s"
         local.event(
-            "amnesia", f"{sender} remembers more of {local.me} than this disk does, which {what}"
+            "amnesia",
+            f"the data directory of {local.me} {what}, according to {sender}; recovering from replicas",
         )
         if not (self._new or self._cut):
             local.caches.set_restored(restored=True)

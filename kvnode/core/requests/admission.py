@@ -87,12 +87,12 @@ class Admission:
                 waited = round(local.now - local.waiting_since)
                 local.event(
                     "overloaded",
-                    f"requests wait here for {waited} ms: those that are too many are refused",
+                    f"overloaded: requests queue for {waited} ms; refusing the excess",
                 )
         else:
             self._room = min(config.PENDING_MAX, before * 3 // 2)
             if self._room == config.PENDING_MAX > before:
-                local.event("relieved", "all requests are taken on again")
+                local.event("relieved", "accepting all requests again")
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""

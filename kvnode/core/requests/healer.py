@@ -37,6 +37,7 @@ from kvnode.protocol.messages import (
     ReadReplica,
     ReplicaRead,
 )
+from kvnode.protocol.redis.databases import key_text
 from kvnode.protocol.replication import UNREADABLE
 from kvnode.protocol.types import EVENTUAL, Address, Millis, NodeId
 
@@ -82,7 +83,7 @@ class Healer:
         if key in self._healing or not peers or len(self._healing) >= config.HEALING_MAX:
             return
         if not self._healing and key not in self._stuck:
-            text = f"own copy of {key!r} fails its checksum; asking all other owners"
+            text = f"key {key_text(key)} fails its checksum; fetching it from replicas"
             self._local.event("unreadable", text)
         self._healing.add(key)
         self._open(self._quorum(NOBODY, 0, key, peers, None), 0)
@@ -158,7 +159,9 @@ class Healer:
         # A good row in a lost leaf cannot be read either, until this waiver is stored.
         for key in () if self._local.store.fact(LOST_LEAVES) else sorted(self._stuck):
             if self._local.routes.peers[partition(key)] == () and not self._saved(key):
-                self._local.event("unreadable", f"an operator gave up the only copy of {key!r}")
+                self._local.event(
+                    "unreadable", f"an operator accepted the loss of key {key_text(key)}"
+                )
                 self._outbox.erase(key)
         self._stuck.clear()
         return waiting
@@ -246,7 +249,8 @@ class Healer:
             if self._saved(quorum.key):
                 return None  # it was written meanwhile, and others may have that from here only
             self._local.event(
-                "unreadable", f"no other owner has any of {quorum.key!r}: the damaged copy goes"
+                "unreadable",
+                f"no replica has key {key_text(quorum.key)}; discarding the damaged copy",
             )
             return self._outbox.erase(quorum.key)
         quorum.volatile = True

@@ -194,7 +194,9 @@ class HeldRing:
         named = ring.member(me) is not None or any(former.id == me for former in ring.removed)
         if named and ring.branch != held.branch and ring.epoch == held.epoch:
             text = "members were removed by force, and live. Stop one of the two sides"
-            self._on_doubt(sender, "RingTold", f"it serves another branch of rings: {text}")
+            self._on_doubt(
+                sender, "RingTold", f"a forced removal separates its ring from ours: {text}"
+            )
 
     def _newer(self, ring: Ring, held: Ring) -> bool:
         me = self._local.me

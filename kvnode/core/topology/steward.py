@@ -274,7 +274,10 @@ class Steward:
         # as a client asks another node if the first one does not answer.
         branch = branch_of(plan.id)
         forced = replace(ring, branch=branch)
-        local.event("branch", f"an operator removed members by force: branch {branch} begins")
+        local.event(
+            "branch",
+            f"an operator removed members by force; they cannot rejoin with their data (ring branch {branch})",
+        )
         self._impose(forced)
         return self._outbox.ack(client, Committed(rid, forced.epoch))
 
@@ -358,7 +361,9 @@ class Steward:
         if flips and (len(flips) == len(ring.moves) or now - self._first_ready >= self._gather_ms):
             self._decree.propose(flipped(ring, flips), config.DECISION_MS_MAX, self._decided)
         elif gone:
-            local.event("leave", f"{', '.join(gone)} owns nothing and keeps nothing: it goes")
+            local.event(
+                "leave", f"{', '.join(gone)} has handed over all data, and leaves the cluster"
+            )
             self._decree.propose(departed(ring, gone), config.DECISION_MS_MAX, self._decided)
 
     def _tell_absent(self) -> None:
@@ -369,13 +374,10 @@ class Steward:
         takers = [taker for p in routes.pending for taker in routes.takers(p)]
         absent = frozenset(taker for taker in takers if self._word(taker).down)
         for node in sorted(absent - self._absent):
-            text = (
-                f"{takers.count(node)} partitions wait for {node}, which is to own them next and "
-                f"is down"
-            )
-            self._local.event("moves", f"{text}: start it, or `cluster cancel`")
+            text = f"{takers.count(node)} partitions cannot move to {node}, which is down"
+            self._local.event("moves", f"{text}: start it, or run kvctl cluster cancel")
         for node in sorted(self._absent - absent):
-            self._local.event("moves", f"{node} is waited for no more")
+            self._local.event("moves", f"moves no longer wait for {node}")
         self._absent = absent
 
     @property
@@ -408,7 +410,7 @@ class Steward:
     def _decided(self, error: Error | None, why: str) -> None:
         if error not in (None, Error.CONFLICT) and why != self._failed:
             self._failed = why
-            self._local.event("decree", why)
+            self._local.event("decree", f"the ring could not be changed: {why}")
 
 
 def branch_of(plan: str) -> int:

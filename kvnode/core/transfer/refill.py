@@ -53,7 +53,9 @@ class Refill:
             for partition in waiting[: config.TRANSFERS_ACTIVE_MAX - len(self._fetches)]:
                 self._start(Partition(partition))
         if self._rows and not standing.refilling:
-            local.event("refill", f"{self._rows} rows have come as files; exchanges bring the rest")
+            local.event(
+                "refill", f"restored {self._rows} rows from replicas; repair fetches any others"
+            )
             self._rows = 0
 
     @property

@@ -83,7 +83,9 @@ class MetricsServer(ThreadingTCPServer):
         problem = sys.exception()
         if not isinstance(problem, OSError):
             LOG.error(
-                "an HTTP request failed for a bug in kvnode: %r", problem, extra={"kind": "metrics"}
+                "an HTTP request failed because of a bug in kvnode: %r",
+                problem,
+                extra={"kind": "metrics"},
             )
 
 

@@ -71,6 +71,8 @@ class LeafAccounts:
         self.lost: LeafSet = defaultdict(int)
         self.damaged: LeafSet = defaultdict(int)
         self.good_rows = self.damaged_rows = 0
+        self.logged_rows = 0
+        """The good rows that were taken from the commit log."""
         self.hashes_lost = False
         """Whether a damaged row is in a leaf without its saved hash, so that no copy can be proved."""
 
@@ -184,6 +186,7 @@ class LeafAccounts:
             self._key_filter.add(FILTER_OF[kind], key, leaf.number)
             self._db.execute("INSERT OR IGNORE INTO places VALUES (?, ?)", (leaf.number, key))
         self.good_rows += len(leaf.good)
+        self.logged_rows += len(self._salvage.from_log.intersection(leaf.good))
         self.damaged_rows += len(leaf.damaged)
 
 

@@ -172,8 +172,9 @@ class Rebuild(Thread):
         db.execute("PRAGMA journal_mode=WAL").fetchall()
         lost = sum(map(int.bit_count, accounts.lost.values()))
         self._health.outcome = (
-            f"{accounts.good_rows:,} rows are kept and {accounts.damaged_rows:,} are damaged"
-            + (f"; {lost:,} leaves of the hash tree may lack further rows" if lost else "")
+            f"restored {accounts.good_rows - accounts.logged_rows:,} rows from intact pages and "
+            f"{accounts.logged_rows:,} from the commit log; {accounts.damaged_rows:,} must come from replicas"
+            + (f"; {lost:,} key ranges may lack further rows" if lost else "")
         )
 
     def _progress(self, done: float) -> None:

@@ -435,7 +435,9 @@ class SqliteEngine:
         if self.health.damage:
             return EngineJob(MadeFile(data=b""))
         if self._exporter.died:
-            raise StoreFailed("the thread that makes row files has stopped, for a bug in kvnode")
+            raise StoreFailed(
+                "the thread that makes row files has stopped because of a bug in kvnode"
+            )
         layers = self._layers
         # An exchange proves the records afterwards. A register that is left out would be a lost vote.
         first = next(layers.register_leaves(request.runs[0][0], request.end), None)

@@ -202,7 +202,7 @@ def test_a_damaged_record_that_no_other_owner_has_goes_and_holds_up_nothing(worl
     world.run(1_000)
     assert disk.get(b"lone") is None
     assert any(
-        "no other owner has any of b'lone'" in event.text
+        "no replica has key 'lone'" in event.text
         for event in world.node("n1").local.events.after(0)
     )
     world.crash("n2")

@@ -285,7 +285,7 @@ def writes(world: World, name: str) -> None:
 def refused(world: World, name: str) -> bool:
     """Whether a node has stopped because its disk is too old a copy."""
     node = world.node(name)
-    return not node.up and "copy from the past" in node.why_down
+    return not node.up and "an old copy" in node.why_down
 
 
 @pytest.mark.parametrize("busy", [True, False])

@@ -35,6 +35,7 @@ from kvnode.core.values.consensus import (
 from kvnode.core.values.marks import weigh
 from kvnode.core.values.store import Unreadable, is_hole
 from kvnode.protocol.consensus import ReadRegister, RegisterRead
+from kvnode.protocol.redis.databases import key_text
 from kvnode.protocol.replication import RECOVERING, UNREADABLE
 from kvnode.protocol.types import NO_BALLOT, Millis, NodeId
 
@@ -55,6 +56,8 @@ class Holes:
         self._local = local
         self._outbox = local.outbox
         self._holes: dict[bytes, Hole] = {}
+        self._recovered = self._deferred = 0
+        """How the holes have ended since there last were none."""
 
     # ---- what is lost ----------------------------------------------------------------------
 
@@ -71,10 +74,7 @@ class Holes:
         if len(self._holes) >= config.HOLES_MAX:
             return local.ignore("hole")  # it is noticed again when it is needed
         if not self._holes:
-            text = (
-                f"the register of {key!r} cannot be read here: no ballot is cast for it until "
-                f"others told theirs"
-            )
+            text = f"key {key_text(key)} is damaged; fetching it from replicas"
             local.event("votes", text)
         local.damage.notice(key)
         self._holes[key] = Hole(local.now + config.BALLOTS_DEAD_MS)
@@ -117,7 +117,7 @@ class Holes:
         local = self._local
         partition = local.routes.partition(key)
         if partition in local.standing.lost_votes or not local.routes.holds(partition):
-            return self._end(key)
+            return self._end(key, recovered=False)
         if self._outbox.durable_register(key) is not None:
             return self._end(key)
         hole.due = NO_TIMER
@@ -199,12 +199,21 @@ class Holes:
             self._local.counters["registers_relearned"] += 1
         self._end(key)
 
-    def _end(self, key: bytes) -> None:
+    def _end(self, key: bytes, *, recovered: bool = True) -> None:
         del self._holes[key]
-        if not self._holes:
-            self._local.event(
-                "votes", "every register here can be read again, or is lost with its partition"
+        if recovered:
+            self._recovered += 1
+        else:
+            self._deferred += 1
+        if self._holes:
+            return
+        text = f"recovered {self._recovered} strong {'key' if self._recovered == 1 else 'keys'}"
+        if self._deferred:
+            text += (
+                f"; {self._deferred} more are in partitions that have moved or are being refilled"
             )
+        self._local.event("votes", text)
+        self._recovered = self._deferred = 0
 
 
 def _well_formed(inquiry: Inquiry[RegisterRead]) -> dict[NodeId, RegisterRead]:

@@ -357,7 +357,7 @@ class Rejoin:
             self._give_up(self._given_up | given_up)
             self._silent = silent
             local.event(
-                "votes", f"an operator gave up what lost disks held, in {len(given_up)} partitions"
+                "votes", f"an operator accepted the loss of data in {len(given_up)} partitions"
             )
         given_up |= self._waive_more(silent)
         self._outbox.ack(client, Done(ask.rid, len(given_up)))
