@@ -59,6 +59,7 @@ ENTRIES = {
 
     "counts": Entry("bench.counts", "cpu", "Instructions"),
     "collections": Entry("bench.large_collections", "cpu", "Large collections"),
+    "collection-memory": Entry("bench.collection_memory", "cpu", "Memory with a large collection"),
     "costs": Entry("bench.costs", "cpu", "CPU time by component"),
     "release": Entry("bench.rates release", "cpu", "Compared with another version",
                      make="bench-rates FOR=CHECKOUT"),
