@@ -15,10 +15,10 @@ from kvnode import config
 from kvnode.core.registers.round import ITSELF, Proposing, Round, Silent, gives_up, value_of
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
-from kvnode.core.values.consensus import READ, pack_ballot, reads_in_one_trip
+from kvnode.core.values.consensus import READ, pack_ballot, reads_in_one_trip, unpack_ballot
 from kvnode.protocol.consensus import ReadRegister, RegisterRead
 from kvnode.protocol.messages import Error, ReplicaRefused
-from kvnode.protocol.types import Millis, NodeId, expired
+from kvnode.protocol.types import Millis, NodeId, expired, time_to_wall
 
 
 class RegisterReads:
@@ -125,7 +125,7 @@ class RegisterReads:
             elif one.again_at and now >= one.again_at:
                 del self.rounds[rid]
                 most = config.REREADS_MAX if one.ask.key in writing else config.REREADS
-                again = one.reads <= most
+                again = one.reads <= most and not self._is_stuck(one)
                 if again and one.reads > config.REREADS:
                     self.in_vain.add(one.ask.key)
                 if again:
@@ -136,6 +136,11 @@ class RegisterReads:
                 for node in one.poll.waiting:
                     if why := gives_up(local, one, node, self._silent):
                         self._lose(rid, node, why)
+
+    def _is_stuck(self, one: Round) -> bool:
+        """Whether an owner is late, and the promises of the others are too old for a write under way."""
+        age_ms = self._local.cluster_wall - time_to_wall(unpack_ballot(one.highest).time)
+        return bool(one.poll.waiting) and age_ms > config.GLANCE_MS
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""

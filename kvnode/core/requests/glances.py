@@ -308,7 +308,7 @@ class Glances:
         if not read.need or len(read.over) == len(read.records):
             if read.late:
                 local.peers.on_race(read.late, read.asked, local.now)
-            elif read.spare:
+            elif read.spare or read.everyone:
                 local.peers.read_delay.note(sender, local.now - read.started, local.now)
             local.peers.hedges.answers += len(read.records)
             self._answer(self._under_way.pop(told.rid), read.question)
@@ -395,18 +395,22 @@ class Glances:
             waited = now - read.started
             if waited >= config.GLANCE_MS or any(map(self._out, read.asked)):
                 self._give_up(rid)
-            elif waited >= self._local.peers.read_delay.ms and read.spare:
-                self._hedge(read)
+            elif waited >= self._local.peers.read_delay.ms and (read.spare or read.everyone):
+                self._hedge(rid, read)
         self._send_queued()
         self._combiner.on_tick(now)
 
-    def _hedge(self, read: DigestRead) -> None:
+    def _hedge(self, rid: int, read: DigestRead) -> None:
         assert read.question is not None
         denied_before = bool(read.late)
         read.late = tuple(read.asked)
-        if self._local.may_hedge(len(read.records) - len(read.over), again=denied_before):
+        if not self._local.may_hedge(len(read.records) - len(read.over), again=denied_before):
+            return
+        if read.spare:
             self._queue(read.spare, read.question)
             read.asked, read.spare = read.asked + read.spare, []
+        else:
+            self._give_up(rid)  # with a ballot, a majority is enough
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""

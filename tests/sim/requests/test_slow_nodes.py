@@ -121,3 +121,16 @@ def test_a_wrong_quorum_leaves_the_mode_as_it_is(words):
     client = Client(started(), "n1")
     assert "ERR " in str(client.ask(f"KV.MODE {words}"))
     assert client.ask("KV.MODE") == b"strong"
+
+
+def test_strong_reads_pass_a_slow_node_by_after_a_rolling_restart():
+    world = started(nodes=3)
+    ask(world, "n1", "SET k v")
+    for name in world.names:
+        world.stop(name)
+        world.restart(name)
+        world.run(1_500)
+    world.network.weather["n3", "n1"] = Weather(tenths(100))
+    began = world.now_ms
+    assert ask(world, "n1", "GET k") == b"v"
+    assert world.now_ms - began < 60
