@@ -47,6 +47,10 @@ if (Path(kvnode.__file__).parent / "fronts/protocols.py").exists():  # `--source
     from kvnode.fronts.protocols import FUNCTIONS, SERVICES
 
     FOR_LOCAL["functions"], FOR_NODE["services"] = FUNCTIONS, SERVICES
+HAS_HISTORY = (Path(kvnode.__file__).parent / "shell/history/recorder.py").exists()
+if HAS_HISTORY:
+    from kvnode.shell.history.archive import Archive
+    from kvnode.shell.history.recorder import Recorder
 
 EPOCH_NS = 1_800_000_000 * 10**9
 CLIENT_CONNECTION = b"\0client"
@@ -141,6 +145,8 @@ class LockstepNode:
         self._doors = [descriptor for descriptor, _ in self.doors.descriptors()]
         faults = Injector(self.local, engine, transport, rng)
         self.loop = Loop(node, faults, lambda event: None, doors=self.doors)
+        if HAS_HISTORY:  # without its threads, whose work depends on time and not on requests
+            self.loop.recorder = Recorder(node, transport, (engine.syncs,), Archive(None, boot))
         self.loop._lua = InlineLua()
         self._connections: list[socket.socket] = []
         self._wake_ns = 0

@@ -175,6 +175,7 @@ def launch_of(configured: Configured) -> Launch:
         sources=configured.sources,
         allow_faults=flags.allow_faults,
         reports=flags.data / "reports" if flags.data is not None else None,
+        history=flags.data / "history" if flags.engine != "memory" else None,
         security=security,
         monitor=Monitor() if flags.metrics else None,
     )

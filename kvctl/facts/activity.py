@@ -124,19 +124,18 @@ def combine(
 def _waited_for(
     node: str, request: a.SlowRequest, ring: Ring, reports: Mapping[str, a.ActivityReport]
 ) -> str:
-    if request.waited_for == a.DISK:
-        return f"disk of {node}"
-    if request.waited_for == a.QUEUE:
-        return f"queue of {node}"
-    # A strong read may have to wait for a write of its key.
-    if not request.key or not (request.writes or request.waited_for == a.REPLICAS_OR_LOCK):
+    if request.waited_for in (a.DISK, a.QUEUE, a.PAUSE, a.CPU):
+        return f"{request.waited_for} of {node}"
+    if not request.key:
         return request.waited_for
-    stalled = [
-        owner
-        for owner in sorted(ring.owner_ids(partition_of(request.key, ring.q)))
-        if owner in reports
-        and a.disk_explains(reports[owner].stalls, request.ended_ms, request.took_ms)
-    ]
+    owners = sorted(reports.keys() & ring.owner_ids(partition_of(request.key, ring.q)))
+    span = request.ended_ms, request.took_ms
+    if paused := [owner for owner in owners if a.pause_explains(reports[owner].pauses, *span)]:
+        return f"pause of {','.join(paused)}"
+    # A strong read may have to wait for a write of its key.
+    if not (request.writes or request.waited_for == a.REPLICAS_OR_LOCK):
+        return request.waited_for
+    stalled = [owner for owner in owners if a.disk_explains(reports[owner].stalls, *span)]
     return f"disk of {','.join(stalled)}" if stalled else request.waited_for
 
 

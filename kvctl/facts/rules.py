@@ -55,7 +55,7 @@ from kvctl.facts.thresholds import (
 )
 from kvctl.facts.tombstones import has_many_tombstones, tombstones_text
 from kvctl.output import show, suggest, tally
-from kvnode.config import CLOCK_AHEAD_MAX_MS, Settings, keystate
+from kvnode.config import CLOCK_AHEAD_MAX_MS, MUST_AGREE, SHOULD_AGREE, Settings, keystate
 from kvnode.protocol.annotations import under_replicated
 from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.ring import majority
@@ -91,20 +91,6 @@ UNKNOWN_FIELD = "expected key=, password=, old_password= or cert="
 STRAYS_NAMED = 10
 OFF_SHARE = 1.001
 """How far the partitions of a member may be from its share, because partitions cannot be cut."""
-
-MUST_AGREE = ("write_deadline_ms", "grace_ms")
-"""Settings on which it depends that deleted keys stay deleted."""
-SHOULD_AGREE = (
-    "max_pair_bytes",
-    "deadline_ms",
-    "durability",
-    "allow_flush",
-    "allow_unenforced_settings",
-    "redis_mode",
-    "pubsub_counts",
-    "identities_digest",
-)
-"""Settings that make the outcome of a request depend on the node that it reaches."""
 
 NOBODY: Mapping[str, str] = {}
 

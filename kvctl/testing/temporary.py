@@ -285,7 +285,9 @@ class TemporaryCluster:
 
     def _copy_disks(self, source: str, target: str) -> None:
         for directory in map(self._cluster.directory, self.nodes):
-            shutil.copytree(directory / source, directory / target)
+            shutil.copytree(
+                directory / source, directory / target, ignore=shutil.ignore_patterns("history")
+            )
 
     def _await_heartbeats(self, deadline: float) -> None:
         """Nodes learn that a peer's disk has room again from a heartbeat that it makes after now."""

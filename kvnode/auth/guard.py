@@ -22,6 +22,7 @@ from kvnode.auth.identities import Identities, Principal, fingerprint, password_
 from kvnode.auth.roles import MONITORING, NEEDS, UNLOGGED, Action, Role, action_name
 from kvnode.auth.scopes import Scope, in_no_scope, message_in_scope
 from kvnode.protocol.backup.restores import BeginRestore
+from kvnode.protocol.history import AskHistory
 from kvnode.protocol.messages import ClientRequest, Error, Failed, Message
 from kvnode.protocol.types import Millis
 
@@ -29,7 +30,9 @@ ROUTINE = {
     role: frozenset(
         action
         for action, least in NEEDS.items()
-        if least <= role and (least <= Role.WRITE or action in UNLOGGED)
+        if action is not AskHistory
+        and least <= role
+        and (least <= Role.WRITE or action in UNLOGGED)
     )
     for role in Role
 }
@@ -120,7 +123,7 @@ class Guard:
             elif self.permits(
                 who, kind, _details(message) if logged else "", partial(message_in_scope, message)
             ):
-                passed.append(message)
+                passed.append(_within_role(message, who.role))
                 continue
             if isinstance(message, ClientRequest):
                 why = REVOKED if who is None else self.denial(who, kind)
@@ -148,6 +151,13 @@ class Guard:
             ]
             self._refusals.clear()
         return events
+
+
+def _within_role(message: Message, role: Role) -> Message:
+    """A request for the history is narrowed to what the role may see, and not refused."""
+    if isinstance(message, AskHistory) and role < Role.ADMIN:
+        return msgspec.structs.replace(message, with_clients=False)
+    return message
 
 
 def _details(order: Message) -> str:

@@ -13,7 +13,6 @@ from typing import TypeAlias
 from kvnode.protocol import messages as m
 from kvnode.protocol.activity import AskActivity
 from kvnode.protocol.backup import restores, snapshots
-from kvnode.protocol.history import AskWholeHistory
 from kvnode.protocol.rules import Role as Role
 
 ROLES = {str(role): role for role in Role}
@@ -33,7 +32,6 @@ UNLOGGED = (
     ),
     *(snapshots.ReadLeaves, snapshots.SelectLeaves, snapshots.NoteBackup),
     AskActivity,
-    AskWholeHistory,
 )
 """The further steps of a backup or a restore. Only its beginning is logged. They also need the random
 number with which it was begun, which no event shows: they belong to whoever began it. `AskActivity`

@@ -13,7 +13,21 @@ from kvnode.config.healing import HINTS_PER_S_CEILING
 from kvnode.config.requests import AVOID_MS, WRITE_DEADLINE_MAX_MS, WRITE_DEADLINE_MIN_MS
 from kvnode.config.versions import PAIR_BYTES_CEILING
 
-__all__ = ["Settings"]
+__all__ = ["MUST_AGREE", "SHOULD_AGREE", "Settings"]
+
+MUST_AGREE = ("write_deadline_ms", "grace_ms")
+"""Settings on which it depends that deleted keys stay deleted."""
+SHOULD_AGREE = (
+    "max_pair_bytes",
+    "deadline_ms",
+    "durability",
+    "allow_flush",
+    "allow_unenforced_settings",
+    "redis_mode",
+    "pubsub_counts",
+    "identities_digest",
+)
+"""Settings that make the outcome of a request depend on the node that it reaches."""
 
 
 class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):

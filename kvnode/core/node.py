@@ -58,7 +58,7 @@ from kvnode.core.values.hashtree import span_of
 from kvnode.protocol import messages as m
 from kvnode.protocol.activity import AskActivity, AskHotKeys
 from kvnode.protocol.counts import DOOR_PREFIX
-from kvnode.protocol.history import AskHistory, AskWholeHistory
+from kvnode.protocol.history import AskHistory, Probe, ProbeReply
 from kvnode.protocol.requests import ReportDeletion
 from kvnode.protocol.ring import Member, Partition, Ring
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
@@ -298,7 +298,6 @@ class Node:
             from_client(AskHotKeys, self._observer.on_activity),
             from_client(AskActivity, self._observer.on_activity),
             from_client(AskHistory, self._observer.on_history),
-            from_client(AskWholeHistory, self._observer.on_history),
             from_client(m.Events, self._observer.on_events),
             from_client(ReportDeletion, self._observer.on_report_deletion),
             from_client(m.DeliverHints, self.hints.on_deliver),
@@ -346,6 +345,8 @@ class Node:
             from_node(m.Reported, members.on_answer),
             from_node(m.ExplainReplica, self._observer.on_explain_replica),
             from_node(m.ReplicaExplained, members.on_answer),
+            from_node(Probe, self._observer.on_probe),
+            from_node(ProbeReply, self._observer.on_probe_reply),
             from_node(m.Beat, self.membership.on_beat),
             from_node(m.Gossip, self.membership.on_gossip),
             from_node(m.AskDisk, self._tenures.on_ask_disk),
@@ -475,6 +476,8 @@ class Node:
 
     def _heard(self, peer: NodeId, message: m.Message) -> None:
         """A message from a peer, while some peer is avoided: a heartbeat says less than an answer."""
+        if isinstance(message, Probe | ProbeReply):
+            return
         peers = self._local.peers
         if peers.beats(peer) if isinstance(message, m.Beat | m.Gossip) else peers.answered(peer):
             self._local.event("heard", f"{peer} answers again")
@@ -671,6 +674,7 @@ class Node:
         )
         return msgspec.structs.replace(
             report,
+            counters=dict(sorted((report.counters | self._notifications.counts()).items())),
             incarnation=self.membership.incarnation,
             disk_id=self._local.disk_id,
             peers=self.membership.views(),

@@ -16,6 +16,7 @@ from kvnode.protocol.wire import Rid, Wire
 
 DISK, SCRIPT, QUEUE = "disk", "script", "queue"
 REPLICAS, REPLICAS_OR_LOCK = "replicas", "replicas or lock"
+PAUSE, CPU, UNKNOWN = "pause", "cpu", "unknown"
 """What a slow request has waited for."""
 
 
@@ -86,6 +87,13 @@ class DiskStall(Struct, frozen=True, array_like=True, gc=False):
     commit_ms: float
 
 
+class ProcessPause(Struct, frozen=True, array_like=True, gc=False):
+    """A stretch of wall time in which a node's process did not run."""
+
+    since_ms: float
+    until_ms: float
+
+
 class ActivityReport(Wire, frozen=True, tag=202):
     """The last `ACTIVITY_WINDOW_S` seconds of one node, and its slow log."""
 
@@ -100,6 +108,14 @@ class ActivityReport(Wire, frozen=True, tag=202):
     clients: tuple[ClientRate, ...] = ()
     slow: tuple[SlowRequest, ...] = ()
     stalls: tuple[DiskStall, ...] = ()
+    pauses: tuple[ProcessPause, ...] = ()
+
+
+def pause_explains(pauses: Iterable[ProcessPause], ended_ms: float, took_ms: float) -> bool:
+    """Whether pauses fill at least half of a request's time."""
+    began_ms = ended_ms - took_ms
+    overlaps = (min(pause.until_ms, ended_ms) - max(pause.since_ms, began_ms) for pause in pauses)
+    return 2 * sum(overlap for overlap in overlaps if overlap > 0) >= took_ms
 
 
 def disk_explains(stalls: Iterable[DiskStall], ended_ms: float, took_ms: float) -> bool:

@@ -16,12 +16,15 @@ from kvnode import config
 from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.wire import Count, Rid, Text, Wire
 
+PROBE_PROTOCOL = 5
+"""The member protocol that knows probes."""
+
 Record = TypeVar("Record")
 Moment: TypeAlias = Annotated[int, Meta(ge=0, le=1 << 62)]
 
 
 class AskHistory(Wire, frozen=True, tag=203):
-    """Asks for the `HistoryRows` of a stretch of wall time, without clients and slow requests."""
+    """Asks for the `HistoryRows` of a stretch of wall time."""
 
     rules = Rules(Role.READ, EpochRule.NONE)
 
@@ -30,12 +33,8 @@ class AskHistory(Wire, frozen=True, tag=203):
     until_ms: Moment
     step_s: Count = 0
     """The least length of a sample. It is longer if there would be too many, or finer ones are gone."""
-
-
-class AskWholeHistory(AskHistory, frozen=True, tag=204):
-    """The same, with clients and slow requests."""
-
-    rules = Rules(Role.ADMIN, EpochRule.NONE)
+    with_clients: bool = False
+    """Whether clients and slow requests are wanted. The guard clears it for a role below `admin`."""
 
 
 class HistoryRows(Wire, frozen=True, tag=205):
@@ -53,6 +52,27 @@ class HistoryRows(Wire, frozen=True, tag=205):
     slow: tuple[bytes, ...] = ()
     problem: Text = ""
     """Why a part of the history is lost, or is not being saved."""
+    restricted: bool = False
+    """Whether clients and slow requests are left out."""
+
+
+class Probe(Wire, frozen=True, tag=206):
+    """Asks a member for a `ProbeReply` at once."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE, control=True)
+
+    sent_us: Count
+    """By the sender's steady clock."""
+
+
+class ProbeReply(Wire, frozen=True, tag=207):
+    """The answer to the probe that was sent at this time."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE, control=True)
+
+    sent_us: Count
+    settings: Count
+    """A digest of the settings on which nodes should agree; 0 if it is not known yet."""
 
 
 def pack_record(record: object) -> bytes:

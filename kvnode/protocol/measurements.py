@@ -29,6 +29,11 @@ PEAKS = (
 """The fields of a sample that `NodeSample.peak_per_s` knows."""
 
 
+def rounded_ms(ms: float) -> float:
+    """To 1/64, which compresses well."""
+    return round(ms * 64) / 64
+
+
 class Timing(Struct, frozen=True, array_like=True, gc=False):
     """Durations of one kind."""
 
@@ -37,6 +42,13 @@ class Timing(Struct, frozen=True, array_like=True, gc=False):
     max_ms: float = 0
     peak_mean_ms: float = 0
     """The highest mean in one of the finest samples."""
+
+    @classmethod
+    def of(cls, count: int, total_ms: float, max_ms: float) -> Timing:
+        """The durations in one of the finest samples."""
+        if not count:
+            return cls()
+        return cls(count, rounded_ms(total_ms), rounded_ms(max_ms), rounded_ms(total_ms / count))
 
     @property
     def mean_ms(self) -> float:
@@ -73,7 +85,7 @@ class ClientFigures(Struct, frozen=True, array_like=True):
     errors: dict[str, int] = {}
     """Error replies by kind: `WRONGTYPE`, `ValidationException`, `overloaded`."""
     deletes: int = 0
-    """Keys that it asked to delete by name. A flush shows in `commands`."""
+    """Keys that it asked to delete, also by a flush. Those of scripts are not counted."""
     took_ms: float = 0
     """The estimated sum of the times for which its requests were in the node. Blocking is left out."""
     rows: int = 0
@@ -114,6 +126,8 @@ class NodeSample(Struct, frozen=True, array_like=True, kw_only=True):
     """Stretches of at least `config.PAUSE_MS` in which the process did not run."""
     syncs: Timing = Timing()
     """Commits of the log, without the pauses in them."""
+    pending_sync_ms: float = 0
+    """The age of the commit that was under way at the end. Of a summary, the highest."""
 
     requests: int = 0
     """Requests of all protocols that entered here."""
@@ -130,7 +144,8 @@ class NodeSample(Struct, frozen=True, array_like=True, kw_only=True):
     """New entries of the slow log, by what they waited for."""
 
     expired: int = 0
-    """Keys whose expiry this node has carried out."""
+    """Keys whose expiry this node has carried out. One owner counts a strong key, and each an
+    eventual one."""
     keys_removed: int = 0
     """The sum of the decreases of `keys` from each of the finest samples to the next."""
     repaired: int = 0

@@ -31,6 +31,7 @@ from kvnode.protocol.consensus import (
 )
 from kvnode.protocol.dynamodb.messages import ItemsCommitted, RangeRead, ReadRange
 from kvnode.protocol.faults import Fault, FaultList, HealFault, ListFaults, SetFault
+from kvnode.protocol.history import Probe, ProbeReply
 from kvnode.protocol.liveness import Alive, AskDisk, Beat, DiskRemembered, Gossip, Suspicion
 from kvnode.protocol.notifications import AskLease, Notices, RenewLease
 from kvnode.protocol.repair import (
@@ -178,6 +179,8 @@ Message: TypeAlias = (
     | ExplainReplica
     | ReplicaExplained
     | Beat
+    | Probe
+    | ProbeReply
     | Gossip
     | AskDisk
     | DiskRemembered

@@ -19,7 +19,7 @@ from kvnode.protocol.annotations import Annotate, LockScaling
 from kvnode.protocol.backup.restores import RestoreRequest, RestoreState
 from kvnode.protocol.backup.snapshots import SnapshotReply, SnapshotRequest
 from kvnode.protocol.faults import FaultList, HealFault, ListFaults, SetFault
-from kvnode.protocol.history import AskHistory, AskWholeHistory, HistoryRows
+from kvnode.protocol.history import AskHistory, HistoryRows
 from kvnode.protocol.notifications import KeysChanged, WatchKeys
 from kvnode.protocol.redis.databases import Database
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
@@ -719,7 +719,6 @@ ClientRequest: TypeAlias = (
     | AskHotKeys
     | AskActivity
     | AskHistory
-    | AskWholeHistory
     | DeliverHints
     | ReportDeletion
     | DropHints

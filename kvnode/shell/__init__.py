@@ -22,6 +22,8 @@ joining.py     how a new node learns of its cluster, or founds it
 vitals.py      the process and the disk in figures
 monitoring/    metrics, probes, and the word to a service manager
 audit.py       the stored record of destructive commands; `destructive.py` finds them
+history/       samples of the process, its links and its clients, kept for a day
+synctimer.py   the durations of commits
 log.py         the text log
 ending.py      reports of bugs, and an end that does not hang
 clients.py     who is connected, over all protocols

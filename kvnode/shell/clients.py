@@ -29,7 +29,12 @@ class ConnectedClients(ClientDirectory):
         if client in self._lines:
             return self._lines[client].sender
         guest = self._doors.sender(client, rid) if self._doors is not None else None
-        return CLOSED if guest is None else (_of_guest(guest), guest.peer[1])
+        return CLOSED if guest is None else (label_of(guest), guest.peer[1])
+
+    def command(self, client: Any, rid: int) -> bytes:
+        """The name of the Redis or memcached command that a request is for."""
+        guest = self._doors.sender(client, rid) if self._doors is not None else None
+        return b"" if guest is None else guest.desk.command(rid)
 
     def connected(self) -> Iterator[ClientLabel]:
         """A label for each open connection. Members get their replies over other connections."""
@@ -37,10 +42,11 @@ class ConnectedClients(ClientDirectory):
             if line.sent and line.is_open:
                 yield line.sender[0]
         if self._doors is not None:
-            yield from map(_of_guest, self._doors.guests.values())
+            yield from map(label_of, self._doors.guests.values())
 
 
-def _of_guest(guest: Guest) -> ClientLabel:
+def label_of(guest: Guest) -> ClientLabel:
+    """Who is at the other end of a connection to a protocol port."""
     connection = guest.desk.connection
     name = connection.name or connection.library.get(b"lib-name", b"")
     login = getattr(connection, "login", None)

@@ -103,6 +103,8 @@ class Doors:
         """Keys that the node expects to have large collections."""
         self.warnings: list[tuple[str, str]] = []
         """Kinds and texts of events. The loop takes them out, and logs them."""
+        self.on_close: Callable[[Guest], None] = lambda _: None
+        """Is told of each connection that ends."""
         self._rng = rng
         self._admit = admit
         self._tell = tell
@@ -530,6 +532,7 @@ class Doors:
                 sent = guest.socket.send(reply) if reply and not guest.out else 0
             except OSError:
                 sent = 0  # `_flush` meets the error again, and acts on it
+            guest.usage.reply_bytes += sent
             guest.door.sent_bytes += sent
             guest.moved_at = now
             if sent < len(reply) or guest.backlog or guest.closes or guest.events != IN:
@@ -557,6 +560,7 @@ class Doors:
             while guest.out and (sent := guest.socket.send(guest.out)):
                 del guest.out[:sent]
                 guest.door.sent_bytes += sent
+                guest.usage.reply_bytes += sent
                 guest.moved_at = now
                 if guest.out or guest.queue is None:
                     break
@@ -616,6 +620,7 @@ class Doors:
         if self._guests.pop(fd, None) is not None:
             del self.guests[guest.name]
             guest.door.connections -= 1
+            self.on_close(guest)
             if farewell := guest.desk.close():
                 self._asked.append((guest.name, farewell))
             self._unread.discard(fd)

@@ -35,6 +35,7 @@ from kvnode.protocol.faults import (
     spoilt,
 )
 from kvnode.protocol.types import Millis, NodeId, WallMillis
+from kvnode.shell.synctimer import SyncTimer
 
 
 class Copy(NamedTuple):
@@ -153,6 +154,7 @@ class SlowCommits:
     """
 
     def __init__(self) -> None:
+        self.syncs = SyncTimer()
         self._flying = 0
         """The last turn of the commit under way; 0 when none is."""
         self._lands_at: Millis = 0
@@ -180,11 +182,14 @@ class SlowCommits:
             self._waiting = number
         else:
             self._floor, self._flying, self._lands_at = number - 1, number, now + delay_ms
+            self.syncs.began = now
 
     def durable(self, real: int, now: Millis, delay_ms: float) -> int:
         """The last turn to report as durable, when the engine itself says `real`."""
         while self._flying and real >= self._flying and (now >= self._lands_at or not delay_ms):
             self._floor, self._flying, self.bytes = self._flying, 0, 0
+            self.syncs.end(now)
             if self._waiting:
                 self._flying, self._waiting, self._lands_at = self._waiting, 0, now + delay_ms
+                self.syncs.began = now
         return min(real, self._floor) if self._flying else real

@@ -267,6 +267,7 @@ class FaultyEngine:
         self._inner = inner
         self._faults = faults
         self._slow = SlowCommits()
+        self.syncs = self._slow.syncs
         self._failing = 0
         """The first turn whose fsync failed; 0 while none has."""
         self.now: Millis = 0.0
@@ -339,6 +340,8 @@ class Injector:
         self._faults = Faults(local.me, rng, transport.counters)
         self._bad_transport = FaultyTransport(transport, self._faults)
         self._bad_engine = FaultyEngine(engine, self._faults)
+        self.syncs = self._bad_engine.syncs
+        """Times the commits that the bad disk holds back."""
         self.active = False
         """Whether the loop must call `turn`. While all is well it looks at nothing else."""
         self.engine: Commits = engine

@@ -81,7 +81,7 @@ class Guest:
 
     __slots__ = (
         "backlog", "closes", "desk", "door", "ended", "events", "moved_at", "name", "out", "paused",
-        "peer", "queue", "since", "socket",
+        "peer", "queue", "since", "socket", "usage",
     )  # fmt: skip
 
     def __init__(
@@ -93,6 +93,7 @@ class Guest:
         self.socket = connection
         self.name = name
         self.desk = desk
+        self.usage = desk.connection.usage
         self.door = door
         self.out = bytearray()
         """Replies that the client has not taken yet."""

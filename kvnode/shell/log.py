@@ -40,7 +40,7 @@ EVENT_LEVELS = (
     (
         logging.WARNING,
         re.compile(
-            r"(address|amnesia|branch|connections|damage|decree|nonsense|overloaded|scrub|table):"
+            r"(address|amnesia|branch|connections|damage|decree|history|nonsense|overloaded|scrub|table):"
         ),
     ),
     (

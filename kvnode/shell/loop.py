@@ -32,6 +32,7 @@ from kvnode.shell.destructive import DestructiveCommands
 from kvnode.shell.doors import MARK, Doors
 from kvnode.shell.ending import BugReports
 from kvnode.shell.faulty import Commits, Injector, Links
+from kvnode.shell.history.recorder import Recorder
 from kvnode.shell.lua.process import LuaProcess
 from kvnode.shell.monitoring.monitor import Monitor
 from kvnode.shell.store import StoreFailed
@@ -77,6 +78,8 @@ class Loop:
             doors.paged_keys = self._local.paged_keys.hinted
         self._local.activity.directory = ConnectedClients(self._sockets, doors)
         self._monitor = monitor
+        self.recorder: Recorder | None = None
+        """Measures the node, once it is set."""
         self._lua = LuaProcess()
         self._stop_read, self._stop_write = os.pipe()
         os.set_blocking(self._stop_write, False)
@@ -175,6 +178,8 @@ class Loop:
         self._local.budget.busy_us += took_us
         if not listen:
             self._local.waiting_since = 0
+        if self.recorder is not None and now >= self.recorder.due:
+            self._sockets.send(self.recorder.tend())
         if self._local.events.number != self._told:
             self._tell_events()
 
@@ -221,6 +226,8 @@ class Loop:
             self._monitor.on_turn(turn)
         if self._destructive is not None and self._destructive.active:
             self._destructive.on_turn(turn)
+        if turn.control and self.recorder is not None:
+            self.recorder.links.add_probes(turn.control)
         if self._transport.unread.timed:
             self._tell_of_cut(self._transport.unread.watch(self._local.now), config.UNREAD_MS_MAX)
         if self._sockets.security is not None:
@@ -278,6 +285,8 @@ class Loop:
     def _tell_events(self) -> None:
         for event in self._local.events.after(self._told):
             self._tell(event)
+            if self.recorder is not None:
+                self.recorder.archive.add(event)
         self._told = self._local.events.number
 
     def _patience(self) -> int:
@@ -288,6 +297,8 @@ class Loop:
         bound = self._faults.patience(now) if self._faults.active else config.POLL_MS_MAX
         if self._stop_by:
             bound = min(bound, config.SLOW_TICK_MS)
+        if self.recorder is not None and self.recorder.reads:
+            bound = min(bound, config.HISTORY_POLL_MS)
         if self._transport.keeping and not self._transport.retry():
             return min(bound, config.REDIAL_MS)
         if self._transport.sharing.queues and not self._engine.behind:

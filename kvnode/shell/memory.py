@@ -15,6 +15,7 @@ from kvnode.core.values.store import OVERFULL, ROOMY, Aside, Hint, HintKey
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import Ring
 from kvnode.shell.store import EngineStats, Identity
+from kvnode.shell.synctimer import SyncTimer
 from kvnode.shell.wake import Wake
 
 DISK_ID_BITS = 63
@@ -31,6 +32,7 @@ class MemoryEngine(Contents):
         super().__init__()
         self.identity = Identity(node, secrets.randbits(DISK_ID_BITS), 1, None)
         self._wake = Wake()
+        self.syncs = SyncTimer()
         self._turn = 0
         self._closed = False
 

@@ -52,6 +52,8 @@ from kvnode.shell.destructive import DestructiveCommands
 from kvnode.shell.doors import MARK, Doors
 from kvnode.shell.ending import BugReports, end_soon, tell_end
 from kvnode.shell.faulty import Injector
+from kvnode.shell.history.archive import Archive
+from kvnode.shell.history.recorder import Recorder
 from kvnode.shell.joining import CannotJoin, Founding, ask_for_ring, may_stand_outside
 from kvnode.shell.log import level_of
 from kvnode.shell.loop import Loop
@@ -98,6 +100,8 @@ class Launch(NamedTuple):
     """Whether clients may order faults inside this node."""
     reports: Path | None
     """The folder for reports of bugs."""
+    history: Path | None
+    """The folder for its history; None keeps that in memory."""
     security: Security | None
     monitor: Monitor | None
     """None without `--metrics`."""
@@ -145,11 +149,14 @@ def serve(launch: Launch, engine: Engine, log: logging.Logger) -> bool:
         text = f"{me} serves {address} at epoch {ring.epoch}, boot {boot}"
         log.info("%s", text, extra={"kind": "start"})
         notify_ready(f"{me} serves {address}")
+        assert loop.recorder is not None
+        loop.recorder.start()
         loop.run()
         launch.set_phase("it stops")
         if loop.failure:
             end_soon()
             tell_end(log, loop.failure)
+        loop.recorder.close(failed=bool(loop.failure))
     finally:
         if transport.doors is not None:
             transport.doors.close()
@@ -222,8 +229,11 @@ def assemble(
         launch.monitor,
         destructive=destructive,
     )
+    archive = Archive(launch.history, identity.boot)
+    loop.recorder = recorder = Recorder(node, transport, (engine.syncs, faults.syncs), archive)
     if launch.monitor is not None:
         launch.monitor.attach(node, transport.unread)
+        launch.monitor.totals = lambda: recorder.totals
     return loop
 
 

@@ -20,6 +20,7 @@ from msgspec import Struct
 from kvnode.core.values.store import Aside, Store
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import Ring
+from kvnode.shell.synctimer import SyncTimer
 
 WAY_OUT = (
     "Move the directory away, and keep it. If its peers hold the data, start the node with an empty "
@@ -84,6 +85,7 @@ class Engine(Store, Protocol):
 
     name: str
     durability: str
+    syncs: SyncTimer
 
     @property
     def identity(self) -> Identity:

@@ -32,6 +32,7 @@ from kvnode.core.topology.negotiation import Negotiation
 from kvnode.core.topology.speakers import TO_CALLERS, Speakers
 from kvnode.net.dialer import Dialer, new_dealer, tune
 from kvnode.net.resolver import Resolver, look_up
+from kvnode.protocol.activity import ClientLabel
 from kvnode.protocol.codec import (
     MEMBER_PROTOCOL,
     NODE,
@@ -123,6 +124,8 @@ class Transport:
         self.counters: Counter[str] = Counter()
         self.doors: Doors | None = None
         """Where clients come in that do not speak our protocol, if they may."""
+        self.on_failed: Callable[[ClientLabel, Failed], None] = lambda *_: None
+        """Is told of each error that a native client gets."""
         self.security = security
         self._rekey_at = 0.0
         self._guard = security.protect(self._router, self.counters) if security else None
@@ -450,6 +453,10 @@ class Transport:
             return False
         return bool(_get(dealer, EVENTS) & POLLOUT)
 
+    def take_segments(self, peer: NodeId) -> tuple[int, int]:
+        """The TCP segments of data that were sent to a peer since the last call, and sent again."""
+        return self._told[peer].take_segments() if peer in self._told else (0, 0)
+
     def send_damaged(
         self, peer: NodeId, messages: list[Message], damage: Callable[[bytearray, int], bytes]
     ) -> None:
@@ -557,6 +564,9 @@ class Transport:
         if self.doors is not None and (client == SHARED or client in self.doors.guests):
             return self.doors.hear(client, messages)
         line = self.unread.lines.get(client)
+        for message in messages:
+            if type(message) is Failed and line is not None:
+                self.on_failed(line.sender[0], message)
         greeting = self._speakers.to_clients
         for frame in encode_batches(greeting, messages, config.CLIENT_BATCH_BYTES):
             try:

@@ -45,6 +45,8 @@ ACKED = struct.Struct("=Q")
 ACKED_AT, INFO_BYTES = 120, 128
 """Where `tcpi_bytes_acked` stands in the kernel's struct, and how many bytes of the struct are
 asked for."""
+SEGMENTS = struct.Struct("=100xI52xI")
+"""`tcpi_total_retrans` and `tcpi_data_segs_out` in the same struct."""
 TCP_INFO: int | None = getattr(socket, "TCP_INFO", None) if sys.platform == "linux" else None
 """The option that asks the kernel; None on systems whose kernel has none, or another one."""
 
@@ -150,10 +152,24 @@ def _look(fd: int) -> tuple[object, int | None]:
         link.detach()  # it is ZeroMQ's, and not ours to close
 
 
+def _segments(fd: int) -> tuple[int, int] | None:
+    """The segments with data that a connection has sent, and sent again; None if that is not known."""
+    if TCP_INFO is not None:
+        with (
+            suppress(OSError, struct.error),
+            socket.fromfd(fd, socket.AF_INET, socket.SOCK_STREAM) as link,
+        ):
+            again, sent = SEGMENTS.unpack(
+                link.getsockopt(socket.IPPROTO_TCP, TCP_INFO, SEGMENTS.size)
+            )
+            return sent, again
+    return None
+
+
 class PeerLine:
     """What was sent to a peer on one socket, over whatever connection that has now."""
 
-    __slots__ = ("_line", "_monitor", "full", "sent")
+    __slots__ = ("_line", "_monitor", "_segments", "full", "sent")
 
     def __init__(self, dealer: zmq.Socket[bytes]) -> None:
         """Watch a socket that is not connected yet: its monitor will tell the descriptor."""
@@ -164,6 +180,7 @@ class PeerLine:
         self._monitor.setsockopt(zmq.RCVHWM, 0)
         self._monitor.connect(name)
         self._line: Line | None = None
+        self._segments = (0, 0)
         self.sent = 0
         """Bytes since the last look."""
         self.full = False
@@ -180,6 +197,17 @@ class PeerLine:
         while _get(self._monitor, EVENTS) & POLLIN:
             # What was kept for the connection before this one is gone with it.
             self._line = Line(EVENT.unpack(self._monitor.recv_multipart()[0])[1])
+            self._segments = (0, 0)
+
+    def take_segments(self) -> tuple[int, int]:
+        """The segments with data that were sent since the last call, and those sent again."""
+        self.listen()
+        counts = _segments(self._line.fd) if self._line and self._line.is_open else None
+        if counts is None:
+            return 0, 0
+        sent, again = self._segments
+        self._segments = counts
+        return (counts[0] - sent) % (1 << 32), (counts[1] - again) % (1 << 32)
 
     def look(self) -> bool:
         """Ask how much has arrived. True if the peer must read before it gets more."""

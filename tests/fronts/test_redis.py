@@ -279,12 +279,12 @@ def test_all_keys_are_deleted_where_the_operator_allows_it() -> None:
     connection.receive(b"FLUSHALL\r\n")
     dialogue: list[tuple[Question, Reply]] = [
         (Ask(b"FLUSHALL", (b"%d" % STORED,)), OK),
-        (Walk(STORED, most=config.FLUSH_KEYS, thorough=True), (b"b", (b"a", b"b"))),
+        (Walk(STORED, most=config.FLUSH_KEYS, thorough=True, deletes=True), (b"b", (b"a", b"b"))),
         (Run(b"a", b"DEL"), 1),
         (Run(b"b", b"DEL"), 1),
-        (Walk(STORED, most=config.FLUSH_KEYS, thorough=True), (b"c", (b"b", b"c"))),
+        (Walk(STORED, most=config.FLUSH_KEYS, thorough=True, deletes=True), (b"c", (b"b", b"c"))),
         (Run(b"b", b"DEL", mode=EVENTUAL, force=True), 1),
-        (Walk(STORED, b"b", most=config.FLUSH_KEYS, thorough=True), (b"", ())),
+        (Walk(STORED, b"b", most=config.FLUSH_KEYS, thorough=True, deletes=True), (b"", ())),
         (Ask(b"FLUSHED", (b"2", b"")), OK),
     ]
     while not (due := connection.take()).output:

@@ -27,7 +27,7 @@ from kvctl.client.space import must_fit, require_space
 from kvnode import config
 from kvnode.protocol import requests as m
 from kvnode.protocol.authors import Author
-from kvnode.protocol.history import AskHistory, AskWholeHistory
+from kvnode.protocol.history import AskHistory
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NodeId
 
@@ -207,10 +207,8 @@ class Admin:
         span = max(0, int(since_ms)), max(0, int(until_ms)), max(0, int(step_s))
         hellos = self.ask_each(lambda rid, _: m.Hello(rid), nodes, timeout / 2)
         able = [n for n, hello in hellos.items() if isinstance(hello, m.Welcome) and hello.history]
-        whole = self.ask_each(lambda rid, _: AskWholeHistory(rid, *span), able, timeout)
-        denied = [node for node, answer in whole.items() if isinstance(answer, Refused)]
-        public = self.ask_each(lambda rid, _: AskHistory(rid, *span), denied, timeout)
-        return cluster_history(hellos | whole | public, restricted=bool(denied))
+        rows = self.ask_each(lambda rid, _: AskHistory(rid, *span, True), able, timeout)
+        return cluster_history(hellos | rows)
 
     def ring(self) -> Ring:
         """The ring by which this client routes its requests."""

@@ -47,8 +47,9 @@ class ClusterHistory(Struct, frozen=True):
     """Whether clients and slow requests are left out, because they need the role `admin`."""
 
 
-def cluster_history(answers: Mapping[NodeId, Outcome], *, restricted: bool) -> ClusterHistory:
+def cluster_history(answers: Mapping[NodeId, Outcome]) -> ClusterHistory:
     """Decode the last answer of each node. Raises `Refused` if there are only refusals."""
+    restricted = any(isinstance(each, HistoryRows) and each.restricted for each in answers.values())
     history = ClusterHistory({}, {}, restricted)
     refusal = None
     for node, answer in answers.items():

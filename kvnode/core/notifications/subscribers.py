@@ -40,6 +40,11 @@ class Subscribers:
         self.interests = 0
         """Invariant: how many of those are True."""
 
+    @property
+    def count(self) -> int:
+        """How many clients have a subscription."""
+        return sum(map(bool, self._topics.values()))
+
     def on_subscribe(self, client: Address, request: Subscribe) -> None:
         """Add subscriptions."""
         local, own = self._local, self._topics.get(client, {})

@@ -42,6 +42,11 @@ class PopWaiters:
         self.wake_at: Millis = NO_TIMER
         """No sleeping waiter has an earlier deadline."""
 
+    @property
+    def count(self) -> int:
+        """How many clients wait."""
+        return len(self._waiters)
+
     def on_await_keys(self, client: Address, request: AwaitKeys) -> None:
         """A blocking pop begins, or has found nothing."""
         waiter = self._waiters.get(client)

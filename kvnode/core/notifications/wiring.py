@@ -61,6 +61,15 @@ class Notifications:
             from_node(n.AskLease, self._on_ask_lease),
         )
 
+    def counts(self) -> dict[str, int]:
+        """How many clients of this node listen, for its report."""
+        return {
+            "subscribers": self._subscribers.count,
+            "subscriptions": self._subscribers.interests,
+            "waiters": self._waiters.count,
+            "watches": self._watches.interests,
+        }
+
     def _on_lease(self, holder: NodeId, renewal: n.RenewLease) -> None:
         self._grants.on_lease(holder, renewal)
         self.publisher.advance()

@@ -21,7 +21,7 @@ from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import digest_of
 from kvnode.protocol.activity import AskActivity, AskHotKeys
 from kvnode.protocol.histogram import Histogram
-from kvnode.protocol.history import AskHistory, HistoryRows
+from kvnode.protocol.history import AskHistory, HistoryRows, Probe, ProbeReply
 from kvnode.protocol.messages import (
     ClusterReport,
     Error,
@@ -254,12 +254,23 @@ class Observer:
     def on_history(self, client: Address, ask: AskHistory) -> None:
         """Only the shell can keep a history."""
         local = self._local
-        rows = HistoryRows(ask.rid, local.cluster_wall, ask.step_s, problem="it keeps no history")
+        if local.activity.instruments.read_history(client, ask):
+            return
+        rows = HistoryRows(ask.rid, local.cluster_wall, 0, problem="it keeps no history")
         local.outbox.send(client, rows)
 
     def on_report_deletion(self, client: Address, report: ReportDeletion) -> None:
         """Confirm the report once the record that the shell makes of it is durable."""
         self._local.outbox.ack(client, Done(report.rid, 1))
+
+    def on_probe(self, sender: NodeId, probe: Probe) -> None:
+        """Answer at once."""
+        digest = self._local.activity.instruments.settings_digest
+        self._local.outbox.tell(sender, ProbeReply(probe.sent_us, digest))
+
+    def on_probe_reply(self, sender: NodeId, reply: ProbeReply) -> None:
+        """The shell has sent the probe, and times it."""
+        self._local.activity.instruments.on_probe_reply(sender, reply)
 
     def on_events(self, client: Address, ask: Events) -> None:
         """What happened here."""

@@ -356,6 +356,7 @@ class RoundBatches:
             one.lose(local.now, owner, "malformed record")
         elif vote.verdict == Verdict.OUTBID:
             local.counters["strong_outbid"] += 1
+            local.activity.instruments.on_conflict(one.ask.key)
             one.tell(local.now, owner, "outbid", ok=False)
             one.highest = max(one.highest, pack_ballot(vote.promised))
             one.poll.outbid |= {owner}

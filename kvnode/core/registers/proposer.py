@@ -404,6 +404,7 @@ class Proposer:
         """Wait for the end of an intent. seen: under which ballot other owners have it."""
         local, key = self._local, one.ask.key
         local.counters["intents_met"] += 1
+        local.activity.instruments.on_conflict(key)
         one.maybe_applied, one.proposals = False, {}  # the intent was chosen over them
         if self.remote.is_remote(one):
             if not intent.committed:

@@ -291,6 +291,8 @@ class RegisterReaper:
             due, chore = self._due_of(key, written[key]) if key in written else (0, Chore.EXPIRE)
             if end <= now or chore is not Chore.EXPIRE or due > wall:
                 del self._expiring[key]
+                if chore is Chore.REAP:
+                    self._local.counters["registers_expired"] += 1
 
     def _note_commits(self, now: Millis) -> int:
         """Note the registers that were written a moment ago, and count the expiries that they pay

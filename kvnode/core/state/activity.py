@@ -19,6 +19,7 @@ from heapq import nlargest
 from typing import Any, Protocol
 
 from kvnode import config
+from kvnode.core.state.instruments import Instruments
 from kvnode.protocol import activity as a
 from kvnode.protocol.messages import Failed, Get, Put, Scan, Transact
 from kvnode.protocol.redis.databases import STORED, stored_key
@@ -32,6 +33,8 @@ REQUESTS = frozenset((Get, Put, Transact, Scan))
 KeySample = tuple[a.ClientLabel | None, int, bytes, bool, int, int]
 """The client, the database, the key if there is one, whether it is written, the stride among requests,
 and the stride among the keys of its request. The product of the two is its weight."""
+TimedRequest = tuple[Millis, Any, tuple[a.ClientLabel, int] | None]
+"""When a request came, the request, and its client and weight if it is a sample."""
 
 
 class NodeState(Protocol):
@@ -52,6 +55,10 @@ class ClientDirectory:
         """The sender of a request that is not answered yet, and its port."""
         return a.ClientLabel(), 0
 
+    def command(self, client: Address, rid: int) -> bytes:
+        """The client's own name for a request that is not answered yet; empty if it is not known."""
+        return b""
+
     def connected(self) -> Iterable[a.ClientLabel]:
         """A label for each open connection."""
         return ()
@@ -64,9 +71,10 @@ class Activity:
         """`reads` are the functions that change nothing."""
         self._node, self._reads, self._slow_ms = node, reads, float(slow_ms)
         self.directory = ClientDirectory()
+        self.instruments = Instruments()
         self.slow: deque[a.SlowRequest] = deque(maxlen=config.SLOW_REQUESTS_KEPT)
-        self.timed: dict[Address, dict[int, tuple[Millis, Any]]] = defaultdict(dict)
-        """Client -> request id -> when it came, and the request. Idle clients go after a second."""
+        self.timed: dict[Address, dict[int, TimedRequest]] = defaultdict(dict)
+        """Client -> request id -> the request. Idle clients go after a second."""
         self.commits: deque[tuple[int, Millis]] = deque()
         """Turns whose writes are not durable yet, and when each began."""
         self._stalls: deque[a.DiskStall] = deque(maxlen=config.DISK_STALLS_KEPT)
@@ -98,12 +106,13 @@ class Activity:
             return
         # The same for one request: `_take_batch` would add several percent to a read.
         request = messages[0]
-        self.timed[client][request.rid] = now, request
         if self._skip:
+            self.timed[client][request.rid] = now, request, None
             self._skip -= 1
             return
         stride, samples = self._stride, self._samples
         label = self.directory.identify(client, request.rid)[0]
+        self.timed[client][request.rid] = now, request, (label, stride)
         samples.append((label, request.db, request.key, kind is Put, stride, 1))
         if stride > 1:
             self._phase = (self._phase + GOLDEN) % 1.0
@@ -116,19 +125,23 @@ class Activity:
         step = -(-len(messages) // config.TIMED_A_BATCH) or 1
         for request in messages[int(phase * step) :: step]:
             if type(request) in REQUESTS or hasattr(request, "operation"):
-                self.timed[client][request.rid] = self._node.now, request
+                self.timed[client][request.rid] = self._node.now, request, None
         stride = max(self._stride, min(step, config.BATCH_STRIDE_MAX))
         for request in messages[int(phase * stride) :: stride]:
             kind = type(request)
             if kind not in REQUESTS and not hasattr(request, "operation"):
                 continue
             label = self.directory.identify(client, request.rid)[0]
+            self.timed[client][request.rid] = self._node.now, request, (label, stride)
             if kind is Get or kind is Put:
                 self._samples.append((label, request.db, request.key, kind is Put, stride, 1))
             elif kind is Transact:
                 self._sample_steps(label, request, stride)
             else:
                 self._samples.append((label, 0, b"", False, stride, 1))
+        if len(messages) == 1 and _is_large(request := messages[0]):
+            label = self.directory.identify(client, request.rid)[0]
+            self.timed[client][request.rid] = self._node.now, request, (label, 1)
         if len(self._samples) > self._budget:
             self._thin_out(stride)
 
@@ -186,13 +199,23 @@ class Activity:
         requests = self.timed[client]
         for reply in replies:
             if reply.rid in requests:
-                began, request = requests.pop(reply.rid)
+                began, request, sampled = requests.pop(reply.rid)
+                if sampled is not None:
+                    self._meter(request, reply, self._node.now - began, *sampled)
                 if self._node.now - began >= self._slow_ms:
                     self._log(client, request, reply, self._node.now - began)
                 if self._items and type(request) not in REQUESTS:
                     self._items.pop(request, None)
                 if not requests:
                     return
+
+    def _meter(
+        self, request: Any, reply: Any, took: Millis, client: a.ClientLabel, weight: int
+    ) -> None:
+        self.instruments.on_sampled(client, request, reply, took, weight)
+        _, key, writes = self._described(request)
+        if key:
+            self.instruments.on_key(key, took, weight, writes=writes)
 
     def committed(self, durable: int) -> None:
         """The writes up to this turn are durable, and the first of `commits` is among them."""
@@ -201,6 +224,8 @@ class Activity:
         while commits and commits[0][0] <= durable:
             commits.popleft()
         if took < config.DISK_STALL_MS:
+            return
+        if not self.instruments.disk_was_slow(self._node.now - took, self._node.now):
             return
         wall = self._node.cluster_wall
         stall = a.DiskStall(wall - took, wall, took)
@@ -214,6 +239,8 @@ class Activity:
         """The past ones, and the commit that is under way."""
         wall = self._node.cluster_wall
         took = self._node.now - self.commits[0][1] if self.commits else 0.0
+        if not self.instruments.disk_was_slow(self._node.now - took, self._node.now):
+            return tuple(self._stalls)
         return (*self._stalls, a.DiskStall(wall - took, wall, took))
 
     def _log(self, client: Address, request: Any, reply: Any, took: float) -> None:
@@ -228,7 +255,7 @@ class Activity:
             number=self._logged,
             ended_ms=self._node.cluster_wall,
             took_ms=took,
-            command=command,
+            command=self.directory.command(client, request.rid) or command,
             key=key,
             writes=writes,
             waited_for=self._cause(request, command, took, writes=writes),
@@ -237,6 +264,7 @@ class Activity:
             port=port,
         )
         self.slow.append(entry)
+        self.instruments.on_slow(entry)
         self._logged += 1
 
     def _described(self, request: Any) -> tuple[bytes, bytes, bool]:
@@ -261,12 +289,19 @@ class Activity:
     def _cause(self, request: Any, command: bytes, took: float, *, writes: bool) -> str:
         node = self._node
         wall = node.cluster_wall
+        spent = self.instruments.time_spent(node.now - took, node.now)
+        if 2 * spent.paused_ms >= took:
+            return a.PAUSE
         # A read waits for the disk only if it shows a new write, and then it leaves with that commit.
         with_commit = bool(self._stalls) and wall - self._stalls[-1].until_ms < config.DISK_STALL_MS
         if (writes or with_commit) and a.disk_explains(self._all_stalls(), wall, took):
             return a.DISK
         if node.waiting_since and 2 * (node.now - node.waiting_since) >= took:
             return a.QUEUE
+        if spent.cpu_ms >= config.CPU_BOUND_SHARE * took:
+            return a.CPU
+        if 2 * (spent.paused_ms + spent.cpu_ms + (spent.sync_ms if writes else 0)) >= took:
+            return a.UNKNOWN  # this node had a part in it, but no single cause stands out
         if command == SCRIPT:
             return a.SCRIPT
         strong = type(request) is not Scan and getattr(request, "mode", STRONG) == STRONG
@@ -309,6 +344,7 @@ class Activity:
             clients=self._clients(commands, lasted) if whole else (),
             slow=tuple(self.slow) if whole else (),
             stalls=self._all_stalls() if whole else (),
+            pauses=self.instruments.pauses() if whole else (),
         )
 
     def _clients(self, commands: Counter[a.ClientLabel], lasted: float) -> tuple[a.ClientRate, ...]:
@@ -320,3 +356,10 @@ class Activity:
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         assert len(self._samples) <= self._budget, "more samples than the budget allows"
+
+
+def _is_large(request: object) -> bool:
+    """Whether one such request may cost more than a second's samples of others."""
+    if type(request) is Transact:
+        return len(request.steps) >= config.METERED_STEPS
+    return type(request) is Scan

@@ -49,6 +49,10 @@ class Budget:
         self.minimum_percent = minimum_percent
         self.busy_us = 0
         """The time that the loop has spent in turns during this slice. The shell adds to it."""
+        self.total_busy_us = 0
+        self.slices = dict.fromkeys(Background, 0)
+        """In how many slices each task has worked, since the node's start."""
+        self._working: set[Background] = set()
         self.forwarded = 0
         """Requests that entered at another node, and whose clients wait for this one."""
         self.serving = False
@@ -78,11 +82,13 @@ class Budget:
     def admits(self, task: Background) -> bool:
         """Whether a task that has work may take a step now. If not, it asks again at the next tick."""
         if not self.limited:
+            self._working.add(task)
             return True
         demand = self._demand(task)
         if not demand.running and demand.credit >= 1:
             demand.credit -= 1
             demand.running = True
+            self._working.add(task)
         return demand.running
 
     def share(self, task: Background) -> float:
@@ -90,6 +96,7 @@ class Budget:
 
         Tasks in the loop mostly wait for answers during their slices. Threads get what they leave.
         """
+        self._working.add(task)
         if not self.limited:
             return 1.0
         self._demand(task).on_thread = True
@@ -119,6 +126,9 @@ class Budget:
         if self._demands:
             self._measure_load(now - self._slice_began)
             self._give_credit()
+        while self._working:
+            self.slices[self._working.pop()] += 1
+        self.total_busy_us += self.busy_us
         self._slice_began = now
         self.busy_us = 0
 

@@ -131,6 +131,9 @@ class Transactions:
 
     def _after_first_try(self, client: Address, ask: Transact, result: Reply | Failed) -> None:
         """Answer a client, unless its transaction has written nothing because it needs pages."""
+        if result is None:
+            for key in ask.watched:
+                self._local.activity.instruments.on_conflict(key)
         if wants_pages(result) or (ask.steps and type(result) is tuple and NEEDS_PAGES in result):
             return self._with_pages(client, ask)
         return self._answer(client, ask.rid, result)

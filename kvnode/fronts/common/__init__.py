@@ -6,5 +6,6 @@ pipeline.py     commands under way: order of replies, and who waits for whom
 desk.py         questions as messages to the node, and its answers as replies
 databases.py    the stored keys of a request, and flushes
 oversized.py    writes that were refused for their size, by the prefixes of their keys
+usage.py        the commands, errors and deletes of one client
 stories.py      where a key lives, and how a request went, as lines of text
 """

@@ -88,6 +88,8 @@ class Walk(NamedTuple):
     """Give each key with the time at which it expires, and the size of its value."""
     thorough: bool = False
     """Wait for a slow member, which alone may have a key that was written with w=1."""
+    deletes: bool = False
+    """Whether the keys count as deleted by the client."""
 
 
 class Ask(NamedTuple):

@@ -22,6 +22,7 @@ from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.registry import Functions
 from kvnode.fronts.common.asking import Question, Run, Together
 from kvnode.fronts.common.pipeline import Packer, Pipeline
+from kvnode.fronts.common.usage import ClientUsage
 from kvnode.protocol.counts import CommandCounts
 from kvnode.protocol.notifications import Push, Topic
 
@@ -67,30 +68,37 @@ class Connection(ABC):
         "__dict__",
         "__weakref__",
         "_pipeline",
+        "command",
         "counts",
         "hung_up",
         "listener",
         "lone",
         "refused",
+        "usage",
     )
 
     functions: ClassVar[Functions] = Functions()
     """Those that its commands may name."""
     lookups: ClassVar[frozenset[bytes]] = frozenset()
     """Those that count as a hit or a miss."""
+    error_marks: ClassVar[frozenset[int]] = frozenset()
+    """The bytes with which an error reply may begin."""
 
     def __init__(self, number: int) -> None:
         self.number = number
         """Which connection of the node this is."""
         self.counts: CommandCounts = defaultdict(int)
         """Received commands by name. The connections of a port share one dictionary."""
+        self.usage = ClientUsage()
+        self.command = ""
+        """The name of the last command that it has sent."""
         self.name = b""
         """What the client calls itself, if its protocol lets it."""
         self.db = 0
         """The database of its keys."""
         self.library: dict[bytes, bytes] = {}
         """What CLIENT SETINFO told: `lib-name` and `lib-ver`."""
-        self._pipeline = Pipeline(self.functions)
+        self._pipeline = Pipeline(self.functions, self.error_marks)
         self._closing = False
         """Whether nothing more is read, and the end comes when all is answered."""
         self.lone: tuple[Run | Together | list[bytes], Packer] | None = None
@@ -120,6 +128,14 @@ class Connection(ABC):
     def idle(self) -> bool:
         """Whether none of its commands is under way, or waits."""
         return not (self._pipeline.entries or self.lone)
+
+    @property
+    def sole_command(self) -> str:
+        """The name of the command under way; empty if there are several."""
+        return "" if len(self._pipeline.entries) + self.deferred > 1 else self.command
+
+    def count_error(self, reply: bytes) -> None:  # noqa: B027 -- not needed without `error_marks`
+        """Count a packed reply that begins with one of `error_marks`, if it is an error."""
 
     @abstractmethod
     def receive(self, data: bytes) -> None:
@@ -195,9 +211,12 @@ class Connection(ABC):
         pipeline, entries = self._pipeline, self._pipeline.entries
         questions = pipeline.questions(paused=paused) if entries else []
         output = pipeline.output() if entries and entries[0].shown is not None else b""
+        while pipeline.marked:
+            self.count_error(pipeline.marked.pop())
         if self.refusals and not (entries or paused):
             count = min(self.refusals, config.UNANSWERED_MAX)
             self.refusals -= count
+            self.usage.errors["pipeline_too_long"] += count
             output += self._refusal_text() * count
         if (listener := self.listener) is not None:
             pushed, listener.output = bytes(listener.output), bytearray()

@@ -77,7 +77,7 @@ def flush(db: int) -> Request:
     """FLUSHDB, and with `STORED` FLUSHALL: deletes every key that it finds, one by one, if the node
     says that this is allowed.
     """
-    walk = Walk(db, most=config.FLUSH_KEYS, thorough=True)
+    walk = Walk(db, most=config.FLUSH_KEYS, thorough=True, deletes=True)
     progress = FlushProgress()
 
     def begin(reply: Reply) -> Request:

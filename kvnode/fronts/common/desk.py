@@ -88,13 +88,15 @@ class Lookups(Struct):
             if run.function in connection.lookups and place < len(replies):
                 self.count_one(connection.functions, run, replies[place])
 
-    def count_gets(self, replies: Sequence[Reply]) -> None:
-        """Count the replies to GETs."""
+    def count_gets(self, replies: Sequence[Reply]) -> bool:
+        """Count the replies to GETs. Returns whether any is an error."""
         kinds = list(map(type, replies))
         hits = kinds.count(bytes)
         self.hits += hits
         if hits < len(kinds):
             self.misses += replies.count(None)
+            return Problem in kinds
+        return False
 
     def count_one(self, functions: Functions, run: Run, reply: Reply) -> None:
         """Count one lookup. It has missed if it answers as it would without the key."""
@@ -217,18 +219,36 @@ class Desk:
                 connection.enqueue()
                 return None
             connection.lone = None
+            if type(reply) is Problem:
+                connection.count_error(packer(reply))
             return packer(reply)
         connection.lone = None
         if type(message) is m.Written:
             values: Any = unpack_reply(message.reply)
-            self._lookups.count_gets(values)
+            if self._lookups.count_gets(values):
+                self._count_errors(values, packer)
             return b"".join([packer(value) for value in values])
         if type(message) is m.Got and message.register and message.record and not self._remembers:
             version = decode_record(message.record)[0]
             if version.value is not None and not version.meta:
                 self._lookups.hits += 1
                 return packer(version.value)
-        return packer(self._heard(message, Run(lone[0], b"GET"), None, wall)) * len(lone)
+        reply = self._heard(message, Run(lone[0], b"GET"), None, wall)
+        if type(reply) is Problem:
+            self._count_errors([reply] * len(lone), packer)
+        return packer(reply) * len(lone)
+
+    def _count_errors(self, replies: Sequence[Reply], packer: Callable[[Reply], bytes]) -> None:
+        for reply in replies:
+            if type(reply) is Problem:
+                self.connection.count_error(packer(reply))
+
+    def command(self, rid: int) -> bytes:
+        """The name of the command that a request is for; empty if that is not known."""
+        if name := self.connection.sole_command:
+            return name.upper().encode()
+        question = self._asked.get(rid, (None,))[0]
+        return question.function if type(question) is Run else b""
 
     def _heard(
         self, message: m.Message, question: Question, reply: Reply, wall: WallMillis
@@ -473,6 +493,8 @@ class Desk:
             if wanted and content.value is not None and matches(walk.pattern, row.key):
                 details = row.key, content.expires_at, len(content.value)
                 found.append(details if walk.details else row.key)
+        if walk.deletes:
+            self.connection.usage.deletes += len(found)
         if walk.shuffled:
             self._rng.shuffle(found)
         return (last if told.more else b"", tuple(found))

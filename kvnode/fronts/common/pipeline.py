@@ -72,7 +72,10 @@ class Entry(Struct, eq=False):
 class Pipeline:
     """All entries of a connection."""
 
-    def __init__(self, functions: Functions) -> None:
+    def __init__(self, functions: Functions, error_marks: frozenset[int]) -> None:
+        self._error_marks = error_marks
+        self.marked: list[bytes] = []
+        """Replies that have left, and may be errors. The connection takes them out."""
         self._functions = functions
         self.entries: deque[Entry] = deque()
         """The commands that have not been answered."""
@@ -216,6 +219,8 @@ class Pipeline:
         while self.entries and (reply := self.entries[0].shown) is not None:
             self.entries.popleft()
             shown.append(reply)
+            if reply and reply[0] in self._error_marks:
+                self.marked.append(reply)
         return b"".join(shown)
 
 

@@ -34,7 +34,7 @@ from kvnode.protocol.dynamodb.keys import table_key
 from kvnode.protocol.dynamodb.messages import WRITE_ID_BYTES, TableRequest
 from kvnode.protocol.dynamodb.stored import StoredTable, pack, unpack_table
 from kvnode.protocol.messages import Failed
-from kvnode.protocol.types import Millis, WallMillis, version_token
+from kvnode.protocol.types import Address, ClientId, Millis, WallMillis, version_token
 
 ORIGINS_PROTOCOL = 4
 """The member protocol from which on all members can read the origin of a receipt."""
@@ -47,6 +47,7 @@ class Invocation(Struct, gc=False):
     deadline: Millis
     wall: WallMillis
     """When it arrived."""
+    client: Address = ClientId(b"")
     _attempt: CallAttempt | None = None
 
     def attempt(self, local: Local) -> CallAttempt:

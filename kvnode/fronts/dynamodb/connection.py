@@ -169,7 +169,9 @@ class HttpConnection(Guarded):
         elif b"expect" in self._headers and not (request.is_http_10 or self._skips):
             self._awaits_continue = b"100-continue" in self._headers[b"expect"].lower()
         self._head_bytes = 0
-        self.counts[TARGETS.get(self._headers.get(b"x-amz-target", b""), UNKNOWN_COMMAND)] += 1
+        name = TARGETS.get(self._headers.get(b"x-amz-target", b""), UNKNOWN_COMMAND)
+        self.counts[name] += 1
+        self.usage.commands[name] += 1
 
     def on_body(self, part: bytes) -> None:
         self._head_bytes = 0
@@ -299,6 +301,8 @@ class HttpConnection(Guarded):
         request = self._asked
         if request is None:
             return  # the connection is closed
+        if status != 200:
+            self.usage.errors[errors.name_in(body)] += 1
         self._keep(-len(request.body))
         self._asked, self._answered = None, self._answered + 1
         connection = b""

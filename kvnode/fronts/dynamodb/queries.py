@@ -199,6 +199,7 @@ class Queries:
     def _reply(self, call: Invocation, page: ResultPage) -> object:
         arrived = call.deadline - config.TABLE_REQUEST_MS
         self._local.latency.record(int((self._local.now - arrived) * 1000))
+        self._local.activity.instruments.on_items(call.client, rows=page.scanned)
         return page.reply()
 
     def _open(self, page: ResultPage) -> Coroutine[bytes]:

@@ -123,7 +123,7 @@ class TableService:
             weight = self._weight_of(request)
         except ApiError as error:
             return self._answer(client, request.rid, 0, error)
-        call = Invocation(request, local.now + config.TABLE_REQUEST_MS, local.cluster_wall)
+        call = Invocation(request, local.now + config.TABLE_REQUEST_MS, local.cluster_wall, client)
         if self._line or self._work_bytes >= config.TABLE_WORK_BYTES:
             return self._line.append((client, call, weight))
         return self._begin(client, call, weight)

@@ -196,7 +196,7 @@ class ItemWriter:
         if sum(write.size for _, write in plans) > config.TRANSACT_BYTES_MAX:
             raise invalid(c.TRANSACTION_TOO_LARGE)
         for _, write in plans:
-            self._local.activity.accessed(call.request, write.key, writes=True)
+            self._count(call, write)
         if call.is_repeated:  # a cancellation would say that no earlier attempt was made
             self._throttle.take(len(plans))
         else:
@@ -273,8 +273,14 @@ class ItemWriter:
         write.returns, write.returns_on_failure = returns or "NONE", on_failure == "ALL_OLD"
         return table, write
 
+    def _count(self, call: Invocation, write: ItemWrite) -> None:
+        activity = self._local.activity
+        activity.accessed(call.request, write.key, writes=True)
+        if write.kind == c.DELETE:
+            activity.instruments.on_items(call.client, deletes=1)
+
     def _single(self, call: Invocation, planned: PlannedWrite) -> Coroutine[WriteResult]:
-        self._local.activity.accessed(call.request, planned[1].key, writes=True)
+        self._count(call, planned[1])
         self._throttle.take()
         (result,) = yield from self.carry_out(call, [planned])
         if result.status is WriteStatus.INVALID:

@@ -60,6 +60,11 @@ NO_LIMIT = Problem("CLIENT_ERROR the budget of a cache is set by kvctl cache set
 
 STORING = {b"mc:" + name for name in (*STORAGE, b"refill")}
 """Functions whose first argument is a value."""
+ERROR_STATUSES = {
+    status.to_bytes(2): status.name
+    for status in ResponseStatus
+    if status.name not in ("OK", "NOT_FOUND", "EXISTS", "NOT_STORED")
+}
 
 Words = Sequence[bytes]
 
@@ -75,6 +80,7 @@ class MemcachedConnection(Connection):
     """Lines or packets, as the first byte decides."""
 
     functions = FUNCTIONS
+    error_marks = frozenset(b"ECS\x81")
 
     def __init__(
         self,
@@ -110,7 +116,11 @@ class MemcachedConnection(Connection):
         if self._parser is None:
             self._parser = Packets() if data[0] == REQUEST else Lines()
         for command in self._parser.feed(data):
-            self.counts[_name_of(command)] += 1
+            self.command = name = _name_of(command)
+            self.counts[name] += 1
+            self.usage.commands[name] += 1
+            if name in ("delete", "md"):
+                self.usage.deletes += 1
             if isinstance(command, Packet):
                 self._accept_packet(command)
             elif command.words == [b"quit"] or _is_http(command):
@@ -120,6 +130,14 @@ class MemcachedConnection(Connection):
             if self._closing:
                 return
         self._closing = self._parser.broken
+
+    def count_error(self, reply: bytes) -> None:
+        """Count an error by its first word, or by its binary status."""
+        if isinstance(self._parser, Packets):
+            if kind := ERROR_STATUSES.get(reply[6:8]):
+                self.usage.errors[kind] += 1
+        elif reply.startswith((b"ERROR", b"CLIENT_ERROR", b"SERVER_ERROR")):
+            self.usage.errors[reply.split(maxsplit=1)[0].decode()] += 1
 
     def _refusal_text(self) -> bytes:
         if isinstance(self._parser, Packets):

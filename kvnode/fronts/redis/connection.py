@@ -36,6 +36,7 @@ from kvnode.fronts.common.asking import (
 from kvnode.fronts.common.connection import TOO_LONG, Connection, Listener
 from kvnode.fronts.common.databases import flush, in_database
 from kvnode.fronts.common.pipeline import Packer
+from kvnode.fronts.common.usage import OTHER_ERROR
 from kvnode.fronts.redis import answers, blocking, databases, pubsub, scans, xread
 from kvnode.fronts.redis.census import Census
 from kvnode.fronts.redis.commands import TOP, Spec, describe, help_of, look_up
@@ -57,6 +58,11 @@ Better = Callable[[int], Problem | None]
 """Slot -> MOVED, if another node is the better one to ask."""
 
 NAMES = {name.upper().encode(): name for name in TOP}
+DELETING = frozenset(("del", "unlink", "getdel"))
+ERROR_WORDS = frozenset(
+    b"BUSY BUSYGROUP CLUSTERDOWN ERR EXECABORT LOADING NOAUTH NOGROUP NOPERM NOPROTO NOSCRIPT "
+    b"NOTBUSY OOM TRYAGAIN UNSURE WRONGPASS WRONGTYPE".split()
+)
 
 AT_ONCE = {"exec", "discard", "multi", "watch", "quit", "reset"}
 """Commands that a transaction does not queue."""
@@ -107,6 +113,7 @@ class RedisConnection(Connection):
 
     functions = FUNCTIONS
     lookups = LOOKUPS
+    error_marks = frozenset(b"-")
 
     def __init__(
         self,
@@ -176,8 +183,18 @@ class RedisConnection(Connection):
         commands = self._requests.feed(data)
         for command in commands:
             word = command[0]
-            self.counts[NAMES.get(word) or NAMES.get(word.upper(), UNKNOWN_COMMAND)] += 1
+            self.command = name = NAMES.get(word) or NAMES.get(word.upper(), UNKNOWN_COMMAND)
+            self.counts[name] += 1
+            self.usage.commands[name] += 1
+            if name in DELETING:
+                self.usage.deletes += len(command) - 1
         return commands
+
+    def count_error(self, reply: bytes) -> None:
+        """Count an error by its first word. A script may have chosen that, so it is not kept as it is."""
+        word = reply[1:32].partition(b" ")[0].rstrip()
+        if reply and word != b"MOVED":
+            self.usage.errors[word.decode() if word in ERROR_WORDS else OTHER_ERROR] += 1
 
     def receive_alone(self, data: bytes) -> None:
         """The same, but a single command on one key may become `lone`, and so may any number of GETs,
@@ -195,6 +212,8 @@ class RedisConnection(Connection):
         ):
             self.lone = keys, PACKERS[self.version]
             self.counts["get"] += len(keys)
+            self.usage.commands["get"] += len(keys)
+            self.command = "get"
             return
         commands = self._parse(data)
         if len(commands) != 1 or self._requests.problem is not None:

@@ -51,6 +51,11 @@ class ApiError(Exception):
         return msgspec.json.encode(reply)
 
 
+def name_in(body: bytes) -> str:
+    """The name of the error with this `ApiError.body`."""
+    return body[:128].partition(b"#")[2].partition(b'"')[0].decode()
+
+
 def invalid(message: str) -> ApiError:
     """A ValidationException."""
     return ApiError(VALIDATION, message)

@@ -42,6 +42,7 @@ from kvnode.shell.disk.memtable import aside_bytes
 from kvnode.shell.disk.space import DiskSpace, SpaceWait
 from kvnode.shell.disk.worker import CHECKPOINT, StatementResult, Worker
 from kvnode.shell.store import WAY_OUT, DiskFull, StoreFailed
+from kvnode.shell.synctimer import SyncTimer
 from kvnode.shell.wake import Wake
 
 COMMIT_NS_MAX = config.COMMIT_S_MAX * 1_000_000_000
@@ -150,6 +151,8 @@ class CommitLog:
         self.durable_turn = 0
         self.durable_batch = 0
         """The number of the last batch whose commit has returned."""
+        self.syncs = SyncTimer()
+        self._landed_ns = 0
         self.commits = 0
         self.commit_us = 0
         self.slow_commits = 0
@@ -263,6 +266,7 @@ class CommitLog:
         self._flying_turn, self._queued_turn = self._queued_turn, 0
         self._queued, self._queued_aside, self.queued_bytes = {}, None, 0
         self._flying_since = self._looked = time.monotonic_ns()
+        self.syncs.began = self._flying_since / 1e6
         self._waited = 0
         self._sync("FULL" if self._queued_votes else self._usual)
         self._queued_votes = False
@@ -308,6 +312,7 @@ class CommitLog:
 
     def _landed(self) -> None:
         """Note that a commit has returned. Runs on the worker's thread."""
+        self._landed_ns = time.monotonic_ns()
         self._returned = True
         self._wake.ring()
 
@@ -326,6 +331,7 @@ class CommitLog:
             self._returned, self._flying = False, (0, b"")
             self.durable_turn, self._flying_turn = self._flying_turn, 0
             self.durable_batch = self._next - 1
+            self.syncs.end(self._landed_ns / 1e6)
             self._count_commit((time.monotonic_ns() - self._flying_since) // 1000)
             self._tidy()
             if self._queued_turn and not self._gathering:

@@ -1,7 +1,8 @@
 """Every metric of a node, and its text for Prometheus. docs/monitoring.md "Metrics" has a row for each.
 
 Promises: names follow Prometheus' conventions: base units, and `_total` for counters. Labels take their
-values from short fixed lists. Never: has a key, a value or a client as a label, or runs on the loop's thread.
+values from short fixed lists, or name a member.
+Never: has a key, a value or a client as a label, or runs on the loop's thread.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from kvnode.protocol.annotations import under_replicated
 from kvnode.protocol.counts import COUNTER_PREFIX
 from kvnode.protocol.dynamodb.errors import COUNTED, INTERNAL, THROTTLED, UNAVAILABLE
 from kvnode.protocol.histogram import Histogram
+from kvnode.protocol.measurements import FAILED, KILLED, LinkFigures
 from kvnode.protocol.ring import majority
 from kvnode.protocol.shares import rack_limit
 from kvnode.shell.monitoring.monitor import Figures
@@ -66,6 +68,10 @@ def _client_requests(sample: Figures) -> Value:
 
 def _of_caches(field: str) -> Callable[[Figures], Value]:
     return lambda s: {(str(cache.db),): getattr(cache, field) for cache in s.report.caches}
+
+
+def _of_links(read: Callable[[LinkFigures], float]) -> Callable[[Figures], Value]:
+    return lambda s: {(peer,): read(link) for peer, link in s.totals.links.items()}
 
 
 def _lookups(sample: Figures) -> Value:
@@ -227,6 +233,35 @@ METRICS = (
              _counter("key_reloads_failed")),
     Declared("dropped_frames_total", "Frames that were not acted on.",
              _counters("dropped_", DROP_REASONS), ("reason",)),
+    Declared("client_errors_total", "Error replies of all protocols.", lambda s: s.totals.errors,
+             ("protocol", "kind")),
+    Declared("client_deletes_total", "Keys that clients asked to delete.", lambda s: s.totals.deletes),
+    Declared("paused_seconds_total", "Time for which the process did not run.",
+             lambda s: s.totals.paused_ms / 1000),
+    Declared("cpu_wait_seconds_total", "Time for which the loop waited for a processor.",
+             lambda s: s.totals.cpu_wait_ms / 1000),
+    Declared("disk_syncs_total", "Commits of the log.", _on_disk(lambda s: s.totals.syncs)),
+    Declared("disk_sync_seconds_total", "Time of those commits, without pauses of the process.",
+             _on_disk(lambda s: s.totals.sync_ms / 1000)),
+    Declared("starts_total", "Starts on this data directory.", lambda s: s.report.boot),
+    Declared("last_exit_unclean", "1 if the last process was killed, or stopped by itself.",
+             lambda s: s.totals.last_exit in (FAILED, KILLED)),
+    Declared("link_round_trips_total", "Probes that a peer has answered.",
+             _of_links(lambda link: link.rtt.count), ("peer",)),
+    Declared("link_round_trip_seconds_total", "Time of those round trips.",
+             _of_links(lambda link: link.rtt.total_ms / 1000), ("peer",)),
+    Declared("link_outliers_total", "Probes that were lost, or took 100 ms longer than usual.",
+             _of_links(lambda link: link.outliers + link.lost), ("peer",)),
+    Declared("link_retransmits_total", "TCP segments that were sent to a peer again.",
+             _of_links(lambda link: link.retransmits), ("peer",)),
+    Declared("subscribers", "Connections with a subscription.", _counter("subscribers")),
+    Declared("subscriptions", "Their channels and patterns.", _counter("subscriptions")),
+    Declared("waiters", "Connections that wait in a blocking command.", _counter("waiters")),
+    Declared("watches", "Open watches of keys and prefixes.", _counter("watches")),
+    Declared("peers_with_other_settings", "Peers that differ in a setting on which nodes should agree.",
+             lambda s: s.totals.differing_peers),
+    Declared("history_failing", "1 while the history is not being saved.",
+             lambda s: s.totals.history_failing),
 )  # fmt: skip
 
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 import threading
 import time
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from kvnode import config
@@ -23,6 +23,7 @@ from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import Millis
+from kvnode.shell.history.recorder import MeterTotals
 from kvnode.shell.monitoring.outcomes import Outcomes
 from kvnode.shell.unread import Line, Unread
 
@@ -42,6 +43,7 @@ class Figures(NamedTuple):
     last_backup_ms: int
     lines: tuple[Line, ...]
     """The connections to its own port that were open at some time; each tells whether it still is."""
+    totals: MeterTotals = MeterTotals()
 
 
 class Monitor:
@@ -51,6 +53,7 @@ class Monitor:
         self.outcomes = Outcomes()
         self.phase = "it opens its data directory"
         """Why the node does not serve; empty while it does."""
+        self.totals: Callable[[], MeterTotals] = MeterTotals
         self._node: Node
         self._unread: Unread
         self._commits = Histogram()
@@ -102,6 +105,7 @@ class Monitor:
             clocks_apart_ms=local.clocks_apart,
             last_backup_ms=self._node.snapshots.last_backup,
             lines=tuple(self._unread.lines.values()),
+            totals=self.totals(),
         )
 
     # ---- on any thread ---------------------------------------------------------------------

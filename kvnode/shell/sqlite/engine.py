@@ -131,6 +131,7 @@ class SqliteEngine:
             undo.callback(self._directory.release)
             self.identity, self._space = self._directory.identity(), self._directory.space
             self._log = CommitLog(path / LOG, SYNCHRONOUS[durability], self._wake, self._space)
+            self.syncs = self._log.syncs
             undo.callback(self._log.close, config.STOP_S_MAX)
             if (path / NEW_TABLE).exists() and self.can_rebuild:
                 self.health.report("its last rebuild did not end")

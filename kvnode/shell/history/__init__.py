@@ -1,0 +1,10 @@
+"""What a node measures of itself, and keeps for a day. See docs/internals/history.md.
+
+recorder.py   on the loop: takes a sample every two seconds, and answers readers. Begin here
+process.py    pauses of the process, and its processor time
+links.py      probes and retransmissions, for each peer
+traffic.py    commands, errors and cost for each client; busy and contended keys
+summaries.py  several samples as one
+archive.py    the thread that saves and reads records, and knows how the last process ended
+database.py   the SQLite file, and its limits
+"""
