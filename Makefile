@@ -243,6 +243,7 @@ fuzz: setup  ## feed random input to the parsers and to real nodes
 	$(BIN)/python -m tests.harness.shell.rowfiles
 	$(BIN)/python -m tests.harness.shell.rot
 	HYPOTHESIS_PROFILE=fuzz $(BIN)/pytest --timeout 900 tests/fronts/test_resp.py tests/fronts/test_pubsub.py
+	HISTORY_SEEDS=3000 $(BIN)/pytest tests/shell/test_history.py -k random_damage
 	PAGED_SEEDS=60 $(BIN)/pytest tests/fronts/test_paged.py
 	$(BIN)/python -m tests.harness.fronts.logins
 	$(BIN)/python -m tests.harness.fronts.packets

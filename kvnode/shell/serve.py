@@ -229,7 +229,7 @@ def assemble(
         launch.monitor,
         destructive=destructive,
     )
-    archive = Archive(launch.history, identity.boot)
+    archive = Archive(launch.history, identity.boot, engine.stats().disk_headroom_bytes // 2)
     loop.recorder = recorder = Recorder(node, transport, (engine.syncs, faults.syncs), archive)
     if launch.monitor is not None:
         launch.monitor.attach(node, transport.unread)

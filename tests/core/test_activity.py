@@ -10,7 +10,8 @@ import pytest
 from kvctl.facts.activity import KeyName, combine
 from kvnode import config
 from kvnode.core.state.activity import Activity
-from kvnode.protocol.activity import AskActivity, AskHotKeys
+from kvnode.core.state.instruments import Instruments, TimeSpent
+from kvnode.protocol.activity import AskActivity, AskHotKeys, ProcessPause
 from kvnode.protocol.messages import Get, Hello, Put, Transact
 from kvnode.protocol.ring import partition_of
 from kvnode.protocol.types import DEFAULT, EVENTUAL
@@ -100,3 +101,34 @@ def test_a_disk_is_named_only_if_its_commits_explain_the_wait(own_ms, other_ms, 
     other.serve([], 200, other_ms)
     (entry,) = combine(RING, {"n1": asked.report(), "n2": other.report()}, KeyName).slow
     assert (entry.request.took_ms, entry.waited_for) == (200, cause)
+
+
+class SoundDisk(Instruments):
+    def __init__(self, spent, pauses=()):
+        self.time_spent = lambda *_: spent
+        self.pauses = lambda: pauses
+        self.disk_was_slow = lambda *_: False
+
+
+@pytest.mark.parametrize(
+    ("spent", "cause"),
+    [
+        (TimeSpent(paused_ms=150), "pause of n1"),
+        (TimeSpent(cpu_ms=180), "cpu of n1"),
+        (TimeSpent(50, 50, 50), "unknown"),
+        (TimeSpent(5, 5, 5), "replicas"),
+    ],
+)
+def test_a_commit_that_the_process_has_delayed_is_not_blamed_on_the_disk(spent, cause):
+    node = Sampled()
+    node.activity.instruments = SoundDisk(spent)
+    node.serve([put(b"k")], 200, 200)
+    assert combine(RING, {"n1": node.report()}, KeyName).slow[0].waited_for == cause
+
+
+def test_the_pause_of_another_owner_is_named():
+    asked, other = Sampled(), Sampled()
+    other.activity.instruments = SoundDisk(TimeSpent(), (ProcessPause(1e6, 1e6 + 190),))
+    asked.serve([get(b"k")], 200)
+    (entry,) = combine(RING, {"n1": asked.report(), "n2": other.report()}, KeyName).slow
+    assert entry.waited_for == "pause of n2"

@@ -145,6 +145,29 @@ def test_each_request_counts_once_where_its_client_sent_it(watched: Watched) -> 
         assert (ran.returncode, ran.stdout + ran.stderr) == (0, "")
 
 
+def test_listeners_errors_and_differing_settings_have_metrics(watched: Watched) -> None:
+    port = watched.first + REDIS_PORTS
+    with (
+        socket.create_connection(("127.0.0.1", port)) as subscriber,
+        socket.create_connection(("127.0.0.1", port)) as waiter,
+    ):
+        subscriber.sendall(b"SUBSCRIBE a b\r\n")
+        waiter.sendall(b"NONSENSE\r\nBLPOP jobs 0\r\n")
+        for name, count in {"subscribers": 1, "subscriptions": 2, "waiters": 1}.items():
+            watched.reaches(1, name, count)
+    watched.reaches(1, "subscribers", 0)
+    watched.reaches(1, "waiters", 0)
+    watched.reaches(1, "client_errors_total", 1, protocol="redis", kind="ERR")
+    assert eventually(lambda: watched.value(1, "link_round_trips_total", peer="n2"), START_S)
+    assert watched.value(1, "peers_with_other_settings") == 0
+
+    watched.run("fault kill n2 --yes")
+    watched.kvctl.env["KVNODE_DEADLINE_MS"] = "20000"
+    watched.run("node start n2")
+    watched.reaches(1, "peers_with_other_settings", 1)
+    watched.reaches(2, "last_exit_unclean", 1)
+
+
 def test_probes_hold_through_a_ring_change_and_the_loss_of_the_quorum(watched: Watched) -> None:
     """A node is not ready before it has joined, nor after a start until others have answered it."""
     watched.run("node add n4")

@@ -76,17 +76,17 @@ def is_wanted(record: StoredRecord, request: AskHistory) -> bool:
 class Archive:
     """The history of one node, in a folder or else in memory."""
 
-    def __init__(self, folder: Path | None, boot: int) -> None:
+    def __init__(self, folder: Path | None, boot: int, spare_bytes: int = 0) -> None:
+        """With less than `spare_bytes` free nothing is saved: that space is for the data."""
         self.last_exit = ""
         """Empty until the thread has looked."""
-        self.disk_full = False
-        """While this is set nothing is written: the space that is left is for the data."""
         self.failure = ""
         """Why records are not being saved."""
         self.loss = ""
         """Why earlier records are gone."""
         self._folder = folder
         self._boot = boot
+        self._spare_bytes = spare_bytes
         self._queue: deque[NodeSample | Event | SlowRequest] = deque(
             maxlen=config.HISTORY_QUEUE_MAX
         )
@@ -210,10 +210,10 @@ class Archive:
         excess = sum(each.size for each in self._unsaved.values()) - config.HISTORY_UNSAVED_BYTES
         while excess > 0:
             excess -= self._unsaved.pop(next(iter(self._unsaved))).size
-        if self.disk_full and not self._closing:
-            self.failure = "its history is not being saved: the disk is full"
-            return
         with self._surviving():
+            if self._folder and shutil.disk_usage(self._folder.parent).free < self._spare_bytes:
+                self.failure = "its history is not being saved: the disk is nearly full"
+                return
             self._open().save(self._unsaved.values(), self._wall_ms)
             self._unsaved.clear()
             self.failure = ""

@@ -194,7 +194,6 @@ class Recorder(Instruments):
         local = self._local
         report = self._node.report()
         self.settings_digest = _settings_digest(report)
-        self.archive.disk_full = report.disk_full
         if self._since:
             self._record(report)
         else:  # the start's work is no part of a sample, but the first turn's requests are
