@@ -34,14 +34,14 @@ class RequestCounts:
         """The requests of all protocols."""
         total = 0
         for kind in NATIVE_NAMES:
-            total += self.native[kind]
+            total += self.native.get(kind, 0)
         for counts in self.doors.values():
             total += sum(counts.values())
         return total
 
     def counters(self) -> dict[str, int]:
         """The total, and `requests:PROTOCOL:COMMAND` for each command that was received."""
-        native = {name: self.native[kind] for kind, name in NATIVE_NAMES.items()}
+        native = {name: self.native.get(kind, 0) for kind, name in NATIVE_NAMES.items()}
         counters = {"requests": self.total}
         for protocol, counts in {"native": native, **self.doors}.items():
             for name, count in counts.items():

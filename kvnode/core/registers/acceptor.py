@@ -167,7 +167,7 @@ class Acceptor:
             else:
                 key = keys[place]
                 # Any other ballot keeps all rules, and the call would cost a write 2 %.
-                if ballot <= own[PROMISED] or ballot < in_memory.get(key, ballot):
+                if ballot <= own[PROMISED] or (key in in_memory and ballot < in_memory[key]):
                     assert_acceptable(key, own, register, in_memory)
                 accepted[key] = register
         self._outbox.keep_registers(accepted)

@@ -298,16 +298,16 @@ class RoundBatches:
         """Let rounds build on the latest of the values that owners have. False if one is malformed."""
         rounds = batch.rounds
         for key, register in registers.items():
-            if key not in rounds or register[ACCEPTED] <= rounds[key].accepted:
+            if key not in rounds or (packed := register[ACCEPTED]) <= rounds[key].accepted:
                 continue
             one = rounds[key]
             if len(register) <= HEAD_BYTES:
                 return False
-            accepted = unpack_ballot(register[ACCEPTED])
+            accepted = unpack_ballot(packed)
             record = value_of(self._local, accepted, register[HEAD_BYTES:])
             if not record or accepted > batch.ballot:
                 return False
-            one.accepted = register[ACCEPTED]
+            one.accepted = packed
             one.record = record
         return True
 
@@ -372,6 +372,9 @@ class RoundBatches:
         hopeless = []
         for one in rounds:
             poll = one.poll
+            if len(poll.agreed) >= poll.need and not (poll.sides or one.thorough):
+                agreed.append(one)
+                continue
             # A repair is there for the owner that lags, and so waits for all.
             waits_for_all = one.thorough and (poll.outbid or poll.waiting)
             if poll.suffice(poll.agreed) and not waits_for_all:

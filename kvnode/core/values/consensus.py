@@ -86,7 +86,7 @@ def pack_ballot(ballot: Ballot) -> PackedBallot:
 @lru_cache(BALLOTS_CACHED)
 def unpack_ballot(packed: PackedBallot) -> Ballot:
     """The ballot in these bytes."""
-    return Ballot(*_BALLOT.unpack(packed))
+    return tuple.__new__(Ballot, _BALLOT.unpack(packed))  # half the cost of Ballot(...)
 
 
 def pack_register(
