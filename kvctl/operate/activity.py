@@ -17,11 +17,11 @@ from msgspec.structs import replace
 from kvctl.client.blocking import Client
 from kvctl.client.errors import KvError, Refused
 from kvctl.client.items import Item
-from kvctl.facts.activity import ClusterActivity, KeyName, combine
+from kvctl.facts.activity import RECENT_MS, ClusterActivity, KeyName, combine
 from kvctl.operate.browse import KeySearch
 from kvctl.operate.modes import databases
 from kvctl.operate.tables import TableItem, key_parts, list_tables
-from kvnode.protocol.activity import ActivityReport, AskActivity, AskHotKeys
+from kvnode.protocol.activity import ActivityReport, AskActivity, AskHotKeys, SlowRequest
 from kvnode.protocol.dynamodb.keys import partition_start, prefix_of
 from kvnode.protocol.dynamodb.stored import StoredTable
 from kvnode.protocol.redis.databases import TABLES, client_key, split_key
@@ -40,6 +40,8 @@ class ActivityReader:
     def __init__(self, *, keys_only: bool = False) -> None:
         self._keys_only = keys_only
         self._tables: list[StoredTable] = []
+        self._earlier: dict[str, tuple[int, tuple[SlowRequest, ...]]] = {}
+        """Node -> its boot, and its slow requests from before that."""
 
     def read(self, client: Client) -> ClusterActivity:
         """Raises `KvError` if no node has a report."""
@@ -64,6 +66,9 @@ class ActivityReader:
                 if isinstance(answer, Refused):
                     raise answer
             raise KvError("; ".join(f"{node} {why}" for node, why in missing.items()))
+        for node, welcome in greeted.items():
+            if node in reports and isinstance(welcome, Welcome) and not self._keys_only:
+                reports[node] = self._with_earlier(client, welcome, reports[node])
         keys = [rate.key for report in reports.values() for rate in report.keys]
         keys += [request.key for report in reports.values() for request in report.slow]
         if any(self._named(key).table == "" for key in keys):
@@ -71,6 +76,20 @@ class ActivityReader:
                 self._tables = list(list_tables(client))
         found = combine(client.admin.ring(), reports, self._named)
         return replace(found, missing=missing, restricted=self._keys_only)
+
+    def _with_earlier(
+        self, client: Client, welcome: Welcome, report: ActivityReport
+    ) -> ActivityReport:
+        """Add the slow requests from before a recent restart. The history is asked once for each boot."""
+        node = welcome.node
+        boot, earlier = self._earlier.get(node, (1, ()))
+        if welcome.history and welcome.boot != boot:
+            kept = client.admin.history(report.wall_ms - RECENT_MS, step_s=300, nodes=[node]).nodes
+            if node in kept:
+                started_ms = max((start.wall_ms for start in kept[node].starts), default=0)
+                earlier = tuple(entry for entry in kept[node].slow if entry.ended_ms < started_ms)
+                self._earlier[node] = welcome.boot, earlier
+        return replace(report, slow=earlier + report.slow)
 
     def _named(self, stored: bytes) -> KeyName:
         db, key = split_key(stored)

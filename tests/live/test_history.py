@@ -160,3 +160,17 @@ def test_clients_and_slow_requests_need_the_role_admin(kvctl: Kvctl):
         assert any(sample.requests for sample in limited.nodes["n1"].samples)
         assert not any(sample.clients or sample.slowest for sample in limited.nodes["n1"].samples)
         assert "denied_role" not in admin.admin.status(10).reports[0].counters
+
+
+def test_the_slow_log_is_shown_after_a_restart(kvctl: Kvctl):
+    kvctl.up(1)
+    for line in (
+        "fault slow-disk n1 100ms --yes",
+        "put late 1",
+        "node stop n1 --yes",
+        "node start n1",
+    ):
+        assert kvctl(*line.split()).code == 0
+    assert "late" in [
+        entry["key"] for entry in kvctl("activity", "-o", "json").json["slow_requests"]
+    ]
