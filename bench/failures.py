@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import os
 import random
+import shutil
 import sys
 import tempfile
 import threading
@@ -224,8 +225,7 @@ def wipe(cluster: Cluster, client: Client) -> None:
     """No hint, no read, no order: it asks the others by itself."""
     held = reports(client)[VICTIM].keys
     cluster.kill(VICTIM)
-    for file in (cluster.home / VICTIM).iterdir():
-        file.unlink()
+    shutil.rmtree(cluster.home / VICTIM)
     begun = time.monotonic()
     cluster.start(VICTIM)
     until(

@@ -26,9 +26,10 @@ from kvnode import config
 from kvnode.fronts.common.connection import Connection, Visitor
 from kvnode.fronts.common.desk import Desk, Tell
 from kvnode.fronts.common.oversized import Oversized
+from kvnode.fronts.common.usage import ClientUsage
 from kvnode.fronts.dynamodb.connection import HttpDesk
 from kvnode.fronts.memcached.tally import Tally
-from kvnode.protocol.counts import DOOR_PREFIX, CommandCounts
+from kvnode.protocol.counts import DOOR_PREFIX, PortCounts
 from kvnode.protocol.messages import DoorView, Message
 from kvnode.protocol.types import ClientId, Millis, WallMillis
 from kvnode.shell.closing import LingeringSockets, has_hung_up
@@ -95,7 +96,7 @@ class Doors:
         self.guests: dict[ClientId, Guest] = {}
         self.bugs: list[Exception] = []
         """Each has cost a client its connection. The loop takes them out, and reports them."""
-        self.counts: dict[str, CommandCounts] = {}
+        self.counts: dict[str, PortCounts] = {}
         """Protocol -> the commands that its door has received."""
         self.tally = Tally()
         self.oversized = Oversized()
@@ -103,8 +104,8 @@ class Doors:
         """Keys that the node expects to have large collections."""
         self.warnings: list[tuple[str, str]] = []
         """Kinds and texts of events. The loop takes them out, and logs them."""
-        self.on_close: Callable[[Guest], None] = lambda _: None
-        """Is told of each connection that ends."""
+        self.usage_of: Callable[[Guest], ClientUsage] = lambda _: ClientUsage()
+        """Where the client of a connection is counted."""
         self._rng = rng
         self._admit = admit
         self._tell = tell
@@ -198,6 +199,17 @@ class Doors:
             elif door.protocol == "memcached":
                 counters["hits_memcached"], counters["misses_memcached"] = self.tally.lookups
         return counters
+
+    def collect(self) -> None:
+        """Add what the connections have counted to their doors and their clients."""
+        for guest in self._guests.values():
+            if guest.usage.commands or guest.usage.reply_bytes:
+                self._collect(guest)
+
+    def _collect(self, guest: Guest) -> None:
+        for name, count in guest.usage.commands.items():
+            guest.door.counts.by_name[name] += count
+        guest.usage.move_to(self.usage_of(guest))
 
     def views(self) -> tuple[DoorView, ...]:
         """Each door, and how much it is used."""
@@ -343,7 +355,7 @@ class Doors:
             desk = (HttpDesk if door.protocol == "dynamodb" else Desk)(
                 door.speaks(self._number), self._rng, self._tell, door.lookups, self.oversized
             )
-            desk.connection.counts = door.counts
+            desk.connection.port = door.counts
             desk.paged_keys = self.paged_keys
             if self._admit is not None:
                 try:
@@ -620,7 +632,7 @@ class Doors:
         if self._guests.pop(fd, None) is not None:
             del self.guests[guest.name]
             guest.door.connections -= 1
-            self.on_close(guest)
+            self._collect(guest)
             if farewell := guest.desk.close():
                 self._asked.append((guest.name, farewell))
             self._unread.discard(fd)

@@ -7,13 +7,12 @@ from __future__ import annotations
 
 import selectors
 import socket
-from collections import defaultdict
 from collections.abc import Callable
 
 from kvnode import config
 from kvnode.fronts.common.connection import Connection, Visitor
 from kvnode.fronts.common.desk import Desk, Lookups
-from kvnode.protocol.counts import CommandCounts
+from kvnode.protocol.counts import PortCounts
 from kvnode.protocol.messages import DoorView
 from kvnode.protocol.types import ClientId, Millis
 from kvnode.shell.fanout import ChunkQueue
@@ -48,7 +47,7 @@ class Door:
         """Connections since the boot."""
         self.received_bytes = self.sent_bytes = 0
         self.lookups = Lookups()
-        self.counts: CommandCounts = defaultdict(int)
+        self.counts = PortCounts()
         self.per_s = 0.0
         """Commands a second, lately."""
         self._counted = 0
@@ -57,7 +56,7 @@ class Door:
     @property
     def commands(self) -> int:
         """Commands since the boot."""
-        return sum(self.counts.values())
+        return self.counts.total
 
     def count(self, passed: Millis) -> None:
         """So much time has passed since this was called last."""

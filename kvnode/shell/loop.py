@@ -75,6 +75,7 @@ class Loop:
         self._doors = doors
         if doors is not None:
             self._local.requests.doors = doors.counts
+            self._local.requests.collect = doors.collect
             doors.paged_keys = self._local.paged_keys.hinted
         self._local.activity.directory = ConnectedClients(self._sockets, doors)
         self._monitor = monitor

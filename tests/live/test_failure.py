@@ -7,6 +7,7 @@ everywhere (`make test-detection`).
 from __future__ import annotations
 
 import os
+import shutil
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -95,8 +96,7 @@ def test_a_wiped_node_makes_nothing_not_found_and_is_whole_again_by_itself(five:
     with five.client() as client:
         pairs = fill(client, 600, w=3)
         five.kill("n2")
-        for file in (five.home / "n2").iterdir():
-            file.unlink()
+        shutil.rmtree(five.home / "n2")
         five.start("n2")
 
         def reads_right_and_is_whole() -> bool:

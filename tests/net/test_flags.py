@@ -104,7 +104,8 @@ def test_a_node_tells_what_it_runs_with_keeps_its_files_private_and_reopens_its_
     nodes.wait_whole(1)
     shown = Kvctl(tmp_path)("node", "config", "n1", "--connect", nodes.at["n1"], "-o", "json")
     assert {"name": "hints_per_s", "value": 77, "source": "env"} in shown.json["settings"]
-    assert {file.stat().st_mode & 0o777 for file in (tmp_path / "n1").iterdir()} == {0o600}
+    for path in (tmp_path / "n1").iterdir():
+        assert path.stat().st_mode & 0o777 == (0o700 if path.is_dir() else 0o600)
 
     old = log.rename(tmp_path / "text.old")
     node.send_signal(signal.SIGHUP)

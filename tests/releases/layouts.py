@@ -99,8 +99,15 @@ def _of_clients() -> set[Any]:
 
 
 def clients() -> Layout:
-    """The greeting, the record inside an answer, and every request and reply."""
-    return layout_of({"greeting": codec.Greeting, "record": Record, **_by_tag(_of_clients())})
+    """The greeting, the records inside answers, and every request and reply."""
+    packed: dict[str, Any] = {"record": Record}
+    if (
+        Path(kvnode.__file__).parent / "protocol/measurements.py"
+    ).exists():  # not in older releases
+        from kvnode.protocol.measurements import NodeSample, Start
+
+        packed |= {"sample": NodeSample, "start": Start}
+    return layout_of({"greeting": codec.Greeting, **packed, **_by_tag(_of_clients())})
 
 
 def protocol() -> Layout:

@@ -213,7 +213,11 @@ class Activity:
         self, request: Any, reply: Any, took: Millis, client: a.ClientLabel, weight: int
     ) -> None:
         self.instruments.on_sampled(client, request, reply, took, weight)
-        _, key, writes = self._described(request)
+        if type(request) is Get or type(request) is Put:
+            key = stored_key(request.db, request.key)
+            writes = type(request) is Put
+        else:
+            _, key, writes = self._described(request)
         if key:
             self.instruments.on_key(key, took, weight, writes=writes)
 

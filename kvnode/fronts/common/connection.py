@@ -10,7 +10,6 @@ Promises: whoever moves the bytes needs to know no protocol. Never: blocks or wa
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import ClassVar, NamedTuple, Protocol
 
@@ -23,7 +22,7 @@ from kvnode.core.functions.registry import Functions
 from kvnode.fronts.common.asking import Question, Run, Together
 from kvnode.fronts.common.pipeline import Packer, Pipeline
 from kvnode.fronts.common.usage import ClientUsage
-from kvnode.protocol.counts import CommandCounts
+from kvnode.protocol.counts import CommandCounts, PortCounts
 from kvnode.protocol.notifications import Push, Topic
 
 TOO_LONG = Problem(
@@ -73,6 +72,7 @@ class Connection(ABC):
         "hung_up",
         "listener",
         "lone",
+        "port",
         "refused",
         "usage",
     )
@@ -87,9 +87,10 @@ class Connection(ABC):
     def __init__(self, number: int) -> None:
         self.number = number
         """Which connection of the node this is."""
-        self.counts: CommandCounts = defaultdict(int)
-        """Received commands by name. The connections of a port share one dictionary."""
+        self.port = PortCounts()
         self.usage = ClientUsage()
+        self.counts: CommandCounts = self.usage.commands
+        """Received commands by name, until they are collected."""
         self.command = ""
         """The name of the last command that it has sent."""
         self.name = b""

@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections import defaultdict
 
 OTHER_ERROR = "other"
+DELETING = frozenset(("del", "unlink", "getdel", "delete", "md"))
+"""Commands that count as one delete. A connection adds their further keys."""
 
 
 class ClientUsage:
@@ -25,6 +27,8 @@ class ClientUsage:
 
     def move_to(self, total: ClientUsage) -> None:
         """Add what a connection has counted to the total of its client, and begin anew."""
+        for name in DELETING.intersection(self.commands):
+            total.deletes += self.commands[name]
         for own, theirs in (self.commands, total.commands), (self.errors, total.errors):
             for name, count in own.items():
                 theirs[name] += count

@@ -171,7 +171,7 @@ class HttpConnection(Guarded):
         self._head_bytes = 0
         name = TARGETS.get(self._headers.get(b"x-amz-target", b""), UNKNOWN_COMMAND)
         self.counts[name] += 1
-        self.usage.commands[name] += 1
+        self.port.total += 1
 
     def on_body(self, part: bytes) -> None:
         self._head_bytes = 0

@@ -118,9 +118,7 @@ class MemcachedConnection(Connection):
         for command in self._parser.feed(data):
             self.command = name = _name_of(command)
             self.counts[name] += 1
-            self.usage.commands[name] += 1
-            if name in ("delete", "md"):
-                self.usage.deletes += 1
+            self.port.total += 1
             if isinstance(command, Packet):
                 self._accept_packet(command)
             elif command.words == [b"quit"] or _is_http(command):

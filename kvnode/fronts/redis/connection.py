@@ -36,7 +36,7 @@ from kvnode.fronts.common.asking import (
 from kvnode.fronts.common.connection import TOO_LONG, Connection, Listener
 from kvnode.fronts.common.databases import flush, in_database
 from kvnode.fronts.common.pipeline import Packer
-from kvnode.fronts.common.usage import OTHER_ERROR
+from kvnode.fronts.common.usage import DELETING, OTHER_ERROR
 from kvnode.fronts.redis import answers, blocking, databases, pubsub, scans, xread
 from kvnode.fronts.redis.census import Census
 from kvnode.fronts.redis.commands import TOP, Spec, describe, help_of, look_up
@@ -58,7 +58,6 @@ Better = Callable[[int], Problem | None]
 """Slot -> MOVED, if another node is the better one to ask."""
 
 NAMES = {name.upper().encode(): name for name in TOP}
-DELETING = frozenset(("del", "unlink", "getdel"))
 ERROR_WORDS = frozenset(
     b"BUSY BUSYGROUP CLUSTERDOWN ERR EXECABORT LOADING NOAUTH NOGROUP NOPERM NOPROTO NOSCRIPT "
     b"NOTBUSY OOM TRYAGAIN UNSURE WRONGPASS WRONGTYPE".split()
@@ -185,9 +184,7 @@ class RedisConnection(Connection):
             word = command[0]
             self.command = name = NAMES.get(word) or NAMES.get(word.upper(), UNKNOWN_COMMAND)
             self.counts[name] += 1
-            self.usage.commands[name] += 1
-            if name in DELETING:
-                self.usage.deletes += len(command) - 1
+        self.port.total += len(commands)
         return commands
 
     def count_error(self, reply: bytes) -> None:
@@ -212,7 +209,7 @@ class RedisConnection(Connection):
         ):
             self.lone = keys, PACKERS[self.version]
             self.counts["get"] += len(keys)
-            self.usage.commands["get"] += len(keys)
+            self.port.total += len(keys)
             self.command = "get"
             return
         commands = self._parse(data)
@@ -350,6 +347,8 @@ class RedisConnection(Connection):
         parent, _, word = spec.name.partition("|")
         match spec.handler:
             case Handler.KEYS:
+                if parent in DELETING:
+                    self.usage.deletes += len(command) - 2
                 request = request_of(spec, command[1:], next(self._seeds))
             case Handler.CONNECTION:
                 try:

@@ -348,8 +348,12 @@ class CommitLog:
     def _count_commit(self, took_us: int) -> None:
         self.commits = commits = self.commits + 1
         self.commit_us += took_us
-        self._recent_us += (took_us - self._recent_us) / min(commits, config.RECENT_COMMITS)
-        self._usual_us += (took_us - self._usual_us) / min(commits, config.USUAL_COMMITS)
+        recent = (
+            commits if commits < config.RECENT_COMMITS else config.RECENT_COMMITS
+        )  # `min` is slower
+        usual = commits if commits < config.USUAL_COMMITS else config.USUAL_COMMITS
+        self._recent_us += (took_us - self._recent_us) / recent
+        self._usual_us += (took_us - self._usual_us) / usual
         self.slow_commits += self._recent_us > config.SLOW_COMMIT_FACTOR * self._usual_us
 
     def _tidy(self) -> None:

@@ -26,6 +26,7 @@ from kvnode.protocol.history import AskHistory, HistoryRows, ProbeReply
 from kvnode.protocol.measurements import COUNTERS, LinkFigures, NodeSample
 from kvnode.protocol.messages import Error, Failed, NodeReport
 from kvnode.protocol.types import Address, Millis, NodeId
+from kvnode.shell.clients import label_of
 from kvnode.shell.history import summaries
 from kvnode.shell.history.archive import Archive, HistoryRead, is_wanted, sample_record, sample_rows
 from kvnode.shell.history.database import SAMPLE_SERIES, StoredRecord
@@ -64,7 +65,6 @@ class Recorder(Instruments):
         """`syncs` has a timer for each layer that a commit passes. The slowest one counts."""
         self._node = node
         self._local = node.local
-        self._doors = transport.doors
         self._syncs = syncs
         self.archive = archive
         self.links = LinkMeter(node.local, transport)
@@ -86,8 +86,8 @@ class Recorder(Instruments):
         self._problems: set[str] = set()
         node.local.activity.instruments = self
         transport.on_failed = self._traffic.on_failed
-        if self._doors is not None:
-            self._doors.on_close = self._traffic.collect
+        if transport.doors is not None:
+            transport.doors.usage_of = lambda guest: self._traffic.usage_of(label_of(guest))
 
     def start(self) -> None:
         """Start the threads."""
@@ -209,9 +209,7 @@ class Recorder(Instruments):
         self._problems = problems
 
     def _record(self, report: NodeReport) -> None:
-        if self._doors is not None:
-            for guest in self._doors.guests.values():
-                self._traffic.collect(guest)
+        """Making the report has collected the counts of all connections."""
         whole = self._measure(report)
         self._add_to_totals(whole)
         sample = replace(

@@ -19,8 +19,6 @@ from kvnode.protocol.counts import NATIVE_NAMES
 from kvnode.protocol.measurements import OTHER_CLIENTS, ClientFigures, KeyFigures, rounded_ms
 from kvnode.protocol.transactions import Transact
 from kvnode.protocol.types import Millis
-from kvnode.shell.clients import label_of
-from kvnode.shell.guests import Guest
 
 REDIRECTIONS = (m.STOPPING, m.LATE_FOR_STRONG, m.AFTER_DEADLINE)
 """After these a native client tries again by itself."""
@@ -50,11 +48,6 @@ class TrafficMeter:
             has_room = len(self._clients) < config.METERED_MAX
             usage = self._clients.setdefault(client if has_room else OTHER_CLIENTS, ClientUsage())
         return usage
-
-    def collect(self, guest: Guest) -> None:
-        """Take over what a connection to a protocol port has counted."""
-        if guest.usage.commands or guest.usage.reply_bytes:
-            guest.usage.move_to(self.usage_of(label_of(guest)))
 
     def on_failed(self, client: ClientLabel, reply: m.Failed) -> None:
         """A native client gets an error."""
@@ -106,6 +99,7 @@ class TrafficMeter:
                 reply_bytes=usage.reply_bytes,
             )
             for label, usage in self._clients.items()
+            if usage.commands or usage.errors or usage.took_ms or usage.reply_bytes or usage.deletes
         ]
         self._clients.clear()
         return clients

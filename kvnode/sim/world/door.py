@@ -9,7 +9,7 @@ Never: loses bytes of a wire that lasts, or limits them: buffers belong to `shel
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
+from collections import deque
 from collections.abc import Callable, Container, Sequence
 from random import Random
 
@@ -22,7 +22,7 @@ from kvnode.fronts.common.connection import Connection
 from kvnode.fronts.common.desk import Desk
 from kvnode.fronts.dynamodb.connection import HttpConnection, HttpDesk, HttpDoor
 from kvnode.fronts.redis.connection import RedisConnection
-from kvnode.protocol.counts import DOOR_PREFIX, CommandCounts
+from kvnode.protocol.counts import DOOR_PREFIX, PortCounts
 from kvnode.protocol.messages import Message
 from kvnode.protocol.types import Address, NodeId, WallMillis
 from kvnode.sim.judge.redis import NO_REPLY, ErrorReply, Told, Words
@@ -130,7 +130,7 @@ class SimDoor:
         self._rng = rng
         self._wake = wake
         self._number = 0
-        self.counts: dict[str, CommandCounts] = {}
+        self.counts: dict[str, PortCounts] = {}
         self.paged_keys: Container[bytes] = ()
         self._stopping = False
         self.guests: dict[Address, tuple[Desk, GuestWire]] = {}
@@ -160,7 +160,8 @@ class SimDoor:
             wire.close()
         else:
             protocol = "dynamodb" if isinstance(desk, HttpDesk) else "redis"
-            desk.connection.counts = self.counts.setdefault(protocol, defaultdict(int))
+            desk.connection.port = self.counts.setdefault(protocol, PortCounts())
+            desk.connection.counts = desk.connection.port.by_name
             desk.paged_keys = self.paged_keys
             self.guests[name] = desk, wire
 
