@@ -36,8 +36,6 @@ FILE, RUNNING = "history.db", "running"
 EXITS = {RUNNING: measurements.KILLED, FAILED: FAILED, CLEAN: CLEAN}
 """The name of the marker -> how the last process has ended."""
 LAST_MS = 1 << 50
-SCRIPT_EVENT = "a script has caused a warning; its text is only in the node's log"
-"""Stored in place of a text that may show a value."""
 
 
 class HistoryRead(Struct, eq=False):
@@ -181,8 +179,6 @@ class Archive:
             self._take_sample(record)
         elif isinstance(record, SlowRequest):
             self._keep_entry("slow", record.ended_ms, record)
-        elif record.kind == "script":
-            self._keep_entry("events", record.wall_ms, replace(record, text=SCRIPT_EVENT))
         else:
             self._keep_entry(
                 "audit" if record.kind == "audit" else "events", record.wall_ms, record
