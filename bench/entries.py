@@ -47,6 +47,7 @@ ENTRIES = {
     "backup": Entry("bench.backup", "operations", "Backups and their effect on clients"),
     "large": Entry("bench.large.moves", "operations", "Restore, refill and join with 2.5 GB per node"),
     "estimates": Entry("bench.large.estimates", "operations", "Estimated and measured duration of moves"),
+    "diagnose": Entry("bench.diagnose", "operations", "A diagnosis of a whole day"),
     "repair": Entry("bench.scale repair", "operations", "Cost of a repair", make="bench-scale FOR=repair"),
 
     "beyond-memory": Entry("bench.large.longrun", "storage", "Beyond memory"),

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -19,6 +20,8 @@ from kvctl.facts.diagnosis.summaries import suspects, with_details
 from kvctl.output import show, tally, utc
 from kvnode import config
 
+TIMEOUT_S = 4.0
+"""The node that matters most may be the slowest."""
 RECENT_S = 900
 DETAILS_S = 1_800
 """So much of the time before that is fetched in detail, where summaries stand out."""
@@ -49,11 +52,12 @@ def diagnose(
         racks = {str(member.id): member.rack for member in client.admin.ring().members}
         nodes = [node for node in racks if node not in silent]
         step_s = config.HISTORY_STEPS_S[0 if len(racks) <= DETAILED_MEMBERS_MAX else 1]
-        history = client.admin.history(end_ms - length_ms, until_ms, step_s=step_s, nodes=nodes)
+        fetch = partial(client.admin.history, step_s=step_s, nodes=nodes, timeout=TIMEOUT_S)
+        history = fetch(end_ms - length_ms, until_ms)
         nodes_ms = max((node.wall_ms for node in history.nodes.values()), default=end_ms)
         if until_ms is None and abs(nodes_ms - end_ms) > CLOCK_ERROR_MS:
             end_ms = nodes_ms
-            history = client.admin.history(end_ms - length_ms, step_s=step_s, nodes=nodes)
+            history = fetch(end_ms - length_ms)
         if any(node.step_s > step_s for node in history.nodes.values()):
             history, skipped = _fetch_details(client, history, end_ms, step_s)
     except KvError as error:
@@ -73,7 +77,7 @@ def _fetch_details(
     recent_ms = (end_ms // 1_000 - RECENT_S) // summary_s * summary_s * 1_000
     periods = suspects(history, recent_ms - MARGIN_MS)
     most = DETAILS_S // summary_s
-    for since_ms, until_ms in [(recent_ms, end_ms), *periods[:most]]:
+    for since_ms, until_ms in [*sorted(periods[:most]), (recent_ms, end_ms)]:
         details = client.admin.history(
             since_ms - MARGIN_MS, until_ms + MARGIN_MS, step_s=step_s, nodes=list(history.nodes)
         )

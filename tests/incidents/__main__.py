@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import secrets
 import sys
 import tempfile
@@ -22,6 +23,8 @@ from tests.incidents.causes import CALM_S, CAUSES, CLIENT_NAMES, Draw, Truth
 from tests.incidents.stage import NODES, Stage
 
 ROUNDS = 4
+NICENESS = -15
+"""Other work on the machine would starve the nodes, which is an incident of its own."""
 
 
 def cause_and_ask(stage: Stage, cause: str, draw: Draw, *, restart: bool) -> tuple[Truth, str]:
@@ -71,6 +74,7 @@ def main() -> int:
     args = parser.parse_args()
     if problem := why_not_here():
         parser.error(problem)
+    os.setpriority(os.PRIO_PROCESS, 0, NICENESS)
     causes = args.cause or list(CAUSES)
     rounds = args.round or range(ROUNDS)
     print(f"seed {args.seed}")

@@ -53,9 +53,11 @@ def slow_disk(stage: Stage, draw: Draw) -> Steps:
     delay_ms = draw.rng.randint(50, 300)
     with ExitStack() as stack:
         for node in victims:
-            command = ["strace", "-f", "-o", os.devnull, "--trace=fsync,fdatasync"]
+            command = ["strace", "-o", os.devnull, "--trace=fsync,fdatasync"]
             command += [f"--inject=fsync,fdatasync:delay_exit={delay_ms}ms"]
-            command += ["-p", str(stage.processes[node].pid)]
+            # The loop does not sync, and tracing would slow all its other system calls.
+            loop = stage.processes[node].pid
+            command += [f"--attach={thread}" for thread in threads(stage, node) if thread != loop]
             stack.enter_context(running(stage.hosts[node].spawn(command, "strace.log")))
         time.sleep(INCIDENT_S)
         yield Truth(f"syncs are {delay_ms} ms late", tuple(victims))
@@ -80,13 +82,13 @@ def pause(stage: Stage, draw: Draw) -> Steps:
 
 def starve(stage: Stage, draw: Draw) -> Steps:
     core = draw.rng.choice(sorted(os.sched_getaffinity(0)))
-    niceness = draw.rng.randint(15, 19)
+    niceness = draw.rng.randint(15, 20)
     for thread in threads(stage, draw.node):
         os.sched_setaffinity(thread, {core})
-        os.setpriority(os.PRIO_PROCESS, thread, niceness)
+        os.setpriority(os.PRIO_PROCESS, thread, os.nice(0) + niceness)
     with stage.client("spin", core):
         time.sleep(INCIDENT_S)
-        yield Truth(f"at niceness {niceness} beside a busy process", (draw.node,))
+        yield Truth(f"{niceness} steps nicer than a busy process on its core", (draw.node,))
 
 
 def bad_link(stage: Stage, draw: Draw) -> Steps:
@@ -182,7 +184,7 @@ def mass_removal(stage: Stage, draw: Draw) -> Steps:
 
 
 def filling_disk(stage: Stage, draw: Draw) -> Steps:
-    stage.hosts[draw.node].sh("mkdir disk; mount -t tmpfs -o size=2g tmpfs disk")
+    stage.hosts[draw.node].sh("mkdir ~/disk; mount -t tmpfs -o size=2g tmpfs ~/disk")
     stage.start_all()
     yield None
     rate = draw.rng.randint(10, 50)

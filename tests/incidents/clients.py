@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import redis
@@ -153,7 +154,7 @@ def congest(queued_bytes: str) -> None:
 
 def fill(megabytes_per_s: str) -> None:
     """Grow a file beside the node's data."""
-    with open("disk/other.log", "wb", buffering=0) as file:
+    with (Path.home() / "disk/other.log").open("wb", buffering=0) as file:
         while True:
             with suppress(OSError):  # the disk is full
                 file.write(bytes(int(megabytes_per_s) * 250_000))

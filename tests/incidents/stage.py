@@ -31,7 +31,8 @@ class Stage:
         members = ",".join(f"{name}={ip4(number)}:{PORT}" for name, number in NODES.items())
         for name in names:
             address = ip4(NODES[name])
-            command = [sys.executable, "-m", "kvnode", "run", "--name", name, "--data", "disk/data"]
+            command = [sys.executable, "-m", "kvnode", "run", "--name", name]
+            command += ["--data", str(self.hosts[name].home / "disk/data")]
             command += ["--listen", f"{address}:{PORT}", "--redis", f"{address}:{REDIS_PORT}"]
             command += ["--bootstrap", members, "--insecure-listen"]
             self.processes[name] = self.hosts[name].spawn(command, "log")

@@ -75,9 +75,12 @@ def _checked(ctl: Ctl) -> tuple[list[Finding], list[Finding]]:
 
 
 def _findings(
-    ctl: Ctl, since_s: float, until_ms: int | None = None
+    ctl: Ctl, since_s: float, until_ms: int | None = None, *, ask_all: bool = False
 ) -> tuple[list[Finding], Diagnosis]:
-    """What the rules find in the present state, and in the history."""
+    """What the rules find in the present state, and in the history.
+
+    ask_all: also wait for the history of nodes that gave no report in time.
+    """
     from kvctl.facts.health import silent
     from kvctl.facts.rules import findings
     from kvctl.operate.diagnose import diagnose
@@ -87,7 +90,8 @@ def _findings(
     client = ctl.client()
     local = local_cluster(ctl) is not None
     found = [*findings(cluster, ended_nodes(ctl), local=local), check_modes(client)]
-    return found, diagnose(client, since_s, until_ms=until_ms, silent=silent(cluster), local=local)
+    skipped = [] if ask_all else silent(cluster)
+    return found, diagnose(client, since_s, until_ms=until_ms, silent=skipped, local=local)
 
 
 def diagnose(
@@ -114,7 +118,7 @@ def diagnose(
     until_ms = None if until is None else moment_ms(until)
     if until_ms is not None and not 0 < until_ms <= (time.time() + since_s) * 1_000:
         raise Usage(f"--until must be between 1970 and now, not {until!r}")
-    present, diagnosis = _findings(ctl, since_s, until_ms)
+    present, diagnosis = _findings(ctl, since_s, until_ms, ask_all=True)
     found = most_important_first(present, diagnosis.notes) if until is None else diagnosis.notes
     view = diagnosis_view(found, diagnosis)
     if ctl.piped_by_default:

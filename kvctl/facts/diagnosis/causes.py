@@ -28,6 +28,7 @@ RECENT_MS = 60_000
 SYMPTOM_SLACK_MS = 5_000
 """A symptom may begin and end so much outside its cause."""
 REPEATS_SHOWN = 3
+SYMPTOMS_SHOWN = 3
 GAP_MS = 15_000
 """A longer time without samples is reported."""
 AFTEREFFECTS = ("hints", "needs repair", "recovering", "votes")
@@ -46,6 +47,7 @@ class HistoryRule(NamedTuple):
 OUTAGES = ("restart loop", "crash", "stalled process", "bad link")
 """These can make a node look down."""
 MACHINES = (*OUTAGES, "slow disk")
+LOADS = ("mass removal", "contended key", "expensive client", "overload")
 RULES = (
     HistoryRule("restart loop", machines.restart_loops),
     HistoryRule("crash", machines.crashes),
@@ -61,12 +63,9 @@ RULES = (
     HistoryRule(
         "overload", load.overloads, ("stalled process", "contended key", "expensive client")
     ),
-    HistoryRule(
-        "background work",
-        load.background_work,
-        (*MACHINES, "mass removal", "contended key", "expensive client", "overload"),
-    ),
-    HistoryRule("client errors", clients.client_errors, (*MACHINES, "contended key", "overload")),
+    HistoryRule("background work", load.background_work, (*MACHINES, *LOADS)),
+    HistoryRule("client errors", clients.client_errors, (*MACHINES, *LOADS)),
+    HistoryRule("cpu shortage", machines.cpu_shortages, LOADS),
 )
 """The most important first."""
 
@@ -147,7 +146,7 @@ def _root_causes(timeline: Timeline) -> list[RootCause]:
         possible = [cause for cause in causes if cause.rule in rule.explained_by]
         for incident in rule.find(timeline):
             for cause in possible:
-                if _covers(cause.incident.episode, incident.episode):
+                if not incident.independent and _covers(cause.incident.episode, incident.episode):
                     cause.symptoms.append(incident)
                     break
             else:
@@ -167,7 +166,10 @@ def _finding(timeline: Timeline, cause: RootCause, times: int, *, local: bool) -
     incident = cause.incident
     episode = incident.episode
     evidence = list(incident.evidence)
-    evidence += [Evidence(f"probably as a result, {each.sentence}") for each in cause.symptoms]
+    for symptom in cause.symptoms[:SYMPTOMS_SHOWN]:
+        evidence.append(Evidence(f"probably as a result, {symptom.sentence}"))
+    if more := cause.symptoms[SYMPTOMS_SHOWN:]:
+        evidence.append(Evidence(f"and {tally(len(more), 'more result')}"))
     if times > 1:
         evidence.append(Evidence(f"this is one of {times} such incidents"))
     return Finding(

@@ -33,6 +33,11 @@ ROUTINE_ERRORS = frozenset(
     {"MOVED", "ASK", "NOSCRIPT", "ConditionalCheckFailedException", "conflict"}
 )
 """Replies that a correct client expects."""
+MISTAKES = frozenset(
+    {"ERR", "WRONGTYPE", "NOAUTH", "NOPERM", "WRONGPASS", "CROSSSLOT", "CLIENT_ERROR", "invalid"}
+    | {"ValidationException", "ResourceNotFoundException", "AccessDeniedException"}
+)
+"""Errors that a healthy cluster gives as well."""
 
 REMOVED_MIN = 200
 REMOVED_SHARE = 0.05
@@ -84,6 +89,7 @@ def expensive_clients(timeline: Timeline) -> Iterator[Incident]:
         own = _figures(label, episode.samples)
         commands = added(each.commands for each in own)
         took_ms = sum(each.took_ms for each in own)
+        rows = sum(each.rows for each in own)
         all_ms = sum(each.took_ms for sample in episode.samples for each in sample.clients)
         slowest = Counter(
             sample.slowest.command
@@ -93,7 +99,7 @@ def expensive_clients(timeline: Timeline) -> Iterator[Incident]:
         command = show(slowest.most_common(1)[0][0] if slowest else commands.most_common(1)[0][0])
         share = f"it had {percent(took_ms / all_ms)} of all request time on {listed(episode.nodes)}"
         work = (
-            f"it sent {ranked(commands)}; that scanned {tally(sum(e.rows for e in own), 'row')} "
+            f"it sent {ranked(commands)}; that scanned {tally(rows, 'row')} "
             f"and returned {size(sum(each.reply_bytes for each in own))}"
         )
         plot = _plot(timeline, episode, label, lambda each: each.took_ms)
@@ -104,6 +110,7 @@ def expensive_clients(timeline: Timeline) -> Iterator[Incident]:
             f"above all {command}: {duration(took_ms / commands.total())} each",
             evidence=(Evidence(share, "its request time", "ms/s", plot), Evidence(work)),
             next=f"make it send {command} less often, or for less data; kvctl activity shows the slow log",
+            independent=rows >= COSTLY_ROWS_PER_S * episode.length_ms / 1_000,
         )
 
 
@@ -125,37 +132,49 @@ def _is_costly(sample: NodeSample, figures: ClientFigures) -> bool:
 
 
 def client_errors(timeline: Timeline) -> Iterator[Incident]:
-    """Clients of whose commands a noticeable share fails."""
+    """Clients of whose commands a noticeable share fails. Those with most errors come first."""
+    found = []
     for label, episode in _episodes(timeline, _has_errors):
         own = _figures(label, timeline.during(episode, episode.nodes))
         errors = added(map(_errors, own))
         commands = added(each.commands for each in own)
-        if errors.total() < max(ERRORS_MIN, ERRORS_SHARE * commands.total()):
-            continue
+        if errors.total() >= max(ERRORS_MIN, ERRORS_SHARE * commands.total()):
+            found.append((label, episode, errors, commands))
+    for label, episode, errors, commands in sorted(found, key=lambda each: -each[2].total()):
         kind = show(errors.most_common(1)[0][0])
         plot = _plot(timeline, episode, label, lambda each: sum(_errors(each).values()))
+        evidence = [
+            Evidence(f"{listed(episode.nodes)} replied {ranked(errors)}", "errors", "/s", plot)
+        ]
+        effect = ""
+        if commands.total() >= errors.total():  # Otherwise some were sent before the episode.
+            effect = f"{percent(errors.total() / commands.total())} of its commands failed"
+        if commands:
+            evidence.append(Evidence(f"it sent {ranked(commands)}"))
         yield Incident(
             episode=episode,
             subjects=(client_name(label),),
-            sentence=f"{client_text(label)} {episode.tense('gets', 'got')} errors, mostly {kind}: "
-            f"{errors.total():,} in {tally(commands.total(), 'command')}",
-            evidence=(
-                Evidence(f"{listed(episode.nodes)} replied {ranked(errors)}", "errors", "/s", plot),
-                Evidence(f"it sent {ranked(commands)}"),
-            ),
-            effect=f"{percent(errors.total() / max(1, commands.total()))} of its commands failed",
+            sentence=f"{client_text(label)} {episode.tense('has had', 'had')} "
+            f"{errors.total():,} error replies, mostly {kind}",
+            evidence=tuple(evidence),
+            effect=effect,
             next=f"look for {kind} in that client's log: the reply says why",
+            independent=kind in MISTAKES,
         )
 
 
-def _errors(figures: ClientFigures) -> dict[str, int]:
-    return {kind: count for kind, count in figures.errors.items() if kind not in ROUTINE_ERRORS}
+def _errors(figures: ClientFigures) -> Counter[str]:
+    errors = Counter({k: count for k, count in figures.errors.items() if k not in ROUTINE_ERRORS})
+    # After HELLO, Redis libraries try an optional CLIENT subcommand, and ignore its refusal.
+    probes = min(figures.commands.get("hello", 0), figures.commands.get("client", 0))
+    return errors - Counter(ERR=probes)
 
 
 def _has_errors(_: NodeSample, figures: ClientFigures) -> bool:
     if not figures.errors:
         return False
-    return sum(_errors(figures).values()) >= max(1, ERRORS_SHARE * figures.requests)
+    least = max(1, ERRORS_SHARE * figures.requests)
+    return sum(figures.errors.values()) >= least and _errors(figures).total() >= least
 
 
 # ---- deletes and expiry ------------------------------------------------------------------------

@@ -48,23 +48,22 @@ def overloads(timeline: Timeline) -> Iterator[Incident]:
     """Nodes that refuse requests for their load, or that requests keep busy nearly all the time."""
     found = []
     for node, samples in timeline.samples.items():
-        found += timeline.sustained(Hit(node, s) for s in samples if _is_overloaded(s))
+        for episode in timeline.sustained(Hit(node, s) for s in samples if _is_saturated(s)):
+            if per_second(episode.samples, lambda s: s.requests) >= OVERLOAD_REQUESTS_PER_S:
+                found.append(episode)
     for episode in timeline.merged(found):
         yield _overload(timeline, episode)
 
 
-def _is_overloaded(sample: NodeSample) -> bool:
-    if sample.requests < OVERLOAD_REQUESTS_PER_S * sample.seconds:
-        return False
-    saturated = sample.busy_ms >= SATURATED_MS_PER_S * sample.seconds
-    return saturated or sample.overloaded >= REFUSED_SHARE * sample.requests
+def _is_saturated(sample: NodeSample) -> bool:
+    busy = sample.busy_ms >= SATURATED_MS_PER_S * sample.seconds
+    return busy or sample.overloaded > REFUSED_SHARE * sample.requests
 
 
 def _overload(timeline: Timeline, episode: Episode) -> Incident:
     samples = episode.samples
     peak = max(sample.peak_per_s("requests") for sample in samples)
     busy = typical(sample.peak_per_s("busy_ms") for sample in samples) / 1_000
-    verb = episode.tense("is", "was") if len(episode.nodes) == 1 else episode.tense("are", "were")
     rate = f"{per_second(samples, lambda s: s.requests):,.0f} requests a second entered a node"
     if otherwise := timeline.around(episode, episode.nodes):
         rate += (
@@ -88,7 +87,7 @@ def _overload(timeline: Timeline, episode: Episode) -> Incident:
     return Incident(
         episode=episode,
         subjects=tuple(map(show, episode.nodes)),
-        sentence=f"{listed(episode.nodes)} {verb} overloaded: busy {percent(busy)} of the time, "
+        sentence=f"{listed(episode.nodes)} {episode.be} overloaded: busy {percent(busy)} of the time, "
         f"with up to {peak:,.0f} requests a second",
         evidence=tuple(evidence),
         next=f"{spread}send less or add nodes; kvctl activity shows who sends",

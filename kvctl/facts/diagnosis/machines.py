@@ -138,46 +138,63 @@ def is_busy(sample: NodeSample) -> bool:
 
 
 def stalled_processes(timeline: Timeline) -> Iterator[Incident]:
-    """Processes that were paused, or had to wait for a processor."""
+    """Processes that were paused, or that wait for a processor far more than the other nodes."""
+    for node, samples in timeline.samples.items():
+        starved = timeline.sustained(Hit(node, s) for s in samples if is_starved(s))
+        for episode in starved:
+            if _is_starved_alone(timeline, episode):
+                yield _stall(timeline, episode, starved=True)
+        for episode in timeline.episodes(Hit(node, s) for s in samples if _is_paused(s)):
+            pauses = combined(sample.pauses for sample in episode.samples)
+            enough_ms = max(STALLED_MS, STALLED_SHARE * episode.length_ms)
+            if pauses.max_ms >= STALLED_MS or pauses.total_ms >= enough_ms:
+                yield _stall(timeline, episode, starved=False)
+
+
+def cpu_shortages(timeline: Timeline) -> Iterator[Incident]:
+    """Nodes that wait for a processor together, as on a host that they share."""
     found = []
     for node, samples in timeline.samples.items():
-        hits = [
-            Hit(node, sample)
-            for sample in samples
-            if sample.pauses.max_ms >= LONG_PAUSE_MS or is_starved(sample)
-        ]
-        found += [episode for episode in timeline.episodes(hits) if _is_stall(episode)]
-    for episode in sorted(found, key=lambda each: -sum(map(_stalled_ms, each.samples))):
-        yield _stall(timeline, episode)
+        starved = timeline.sustained(Hit(node, s) for s in samples if is_starved(s))
+        found += [episode for episode in starved if not _is_starved_alone(timeline, episode)]
+    for episode in timeline.merged(found):
+        yield _stall(timeline, episode, starved=True)
+
+
+def _is_paused(sample: NodeSample) -> bool:
+    if is_starved(sample) and sample.cpu_wait_ms >= sample.paused_ms / 2:
+        return False
+    return sample.pauses.max_ms >= LONG_PAUSE_MS
+
+
+def _is_starved_alone(timeline: Timeline, episode: Episode) -> bool:
+    def wait_per_cpu(samples: Sequence[NodeSample]) -> float:
+        return sum(s.cpu_wait_ms for s in samples) / max(1, sum(s.cpu_ms for s in samples))
+
+    others = [
+        other
+        for sample in episode.samples
+        for node in timeline.others(episode.nodes)
+        for other in timeline.between(node, sample.since_ms, sample.until_ms)
+    ]
+    return wait_per_cpu(episode.samples) >= STARVED_FACTOR * wait_per_cpu(others)
 
 
 def _stalled_ms(sample: NodeSample) -> float:
     return max(sample.paused_ms, sample.cpu_wait_ms)
 
 
-def _is_stall(episode: Episode) -> bool:
-    starved_ms = sum(sample.cpu_wait_ms for sample in episode.samples if is_starved(sample))
-    pauses = combined(s.pauses for s in episode.samples if s.pauses.max_ms >= LONG_PAUSE_MS)
-    enough_ms = max(STALLED_MS, STALLED_SHARE * episode.length_ms)
-    return (
-        pauses.max_ms >= STALLED_MS
-        or pauses.total_ms >= enough_ms
-        or starved_ms >= STARVED_FACTOR * enough_ms
-    )
-
-
-def _stall(timeline: Timeline, episode: Episode) -> Incident:
+def _stall(timeline: Timeline, episode: Episode, *, starved: bool) -> Incident:
     node = listed(episode.nodes)
     samples = timeline.during(episode, episode.nodes)
     pauses = combined(sample.pauses for sample in samples)
     waited = per_second(samples, lambda sample: sample.cpu_wait_ms) / 1_000
     used = per_second(samples, lambda sample: sample.cpu_ms) / 1_000
-    if sum(sample.cpu_wait_ms for sample in samples) >= 0.8 * pauses.total_ms:
+    if starved:
         sentence = (
-            f"{node} {episode.tense('is', 'was')} starved of CPU: it "
-            f"{episode.tense('waits', 'waited')} for a processor {percent(waited)} of the time"
+            f"{node} {episode.be} starved of CPU, waiting for it {percent(waited)} of the time"
         )
-        advice = f"look for other busy programs, or a CPU limit, on {node}'s host"
+        advice = f"look for other busy programs, or a CPU limit, on the host of {node}"
     else:
         sentence = (
             f"{node}'s process {episode.tense('is being', 'was')} paused: it did not run for "
@@ -191,11 +208,11 @@ def _stall(timeline: Timeline, episode: Episode) -> Incident:
     cpu = timeline.plot(episode, lambda sample: sample.cpu_ms / sample.seconds / 10)
     return Incident(
         episode=episode,
-        subjects=(node,),
+        subjects=tuple(map(show, episode.nodes)),
         sentence=sentence,
         evidence=(
             Evidence(text, "time not running", "%", stalls),
-            Evidence(f"it used {percent(used)} of a core", "CPU", "%", cpu),
+            Evidence(f"CPU use was {percent(used)} of a core", "CPU", "%", cpu),
         ),
         next=advice,
     )
@@ -216,37 +233,49 @@ def slow_disks(timeline: Timeline) -> Iterator[Incident]:
     for node, samples in timeline.samples.items():
         hits = [Hit(node, sample) for sample in samples if _has_slow_syncs(sample, slow_ms)]
         for episode in timeline.episodes(hits):
-            # A sync that hangs shows only in the sample in which it ends.
-            hung = any(sample.syncs.max_ms >= HUNG_SYNC_MS for sample in episode.samples)
+            hung = any(_longest_sync_ms(sample) >= HUNG_SYNC_MS for sample in episode.samples)
             if episode.sustained or hung:
                 found.append(episode)
     for episode in timeline.merged(found):
         yield _slow_disk(timeline, episode)
 
 
+def _longest_sync_ms(sample: NodeSample) -> float:
+    return max(sample.syncs.max_ms, sample.pending_sync_ms)
+
+
+def _sync_ms(sample: NodeSample) -> float | None:
+    """The mean time of its syncs, or the age of one that hangs."""
+    if _longest_sync_ms(sample) >= HUNG_SYNC_MS:
+        return _longest_sync_ms(sample)
+    return sample.syncs.mean_ms if sample.syncs.count else None
+
+
 def _has_slow_syncs(sample: NodeSample, slow_ms: float) -> bool:
-    if sample.syncs.mean_ms < slow_ms or is_starved(sample):
+    took_ms = _sync_ms(sample) or 0
+    if took_ms < slow_ms:
         return False
-    return sample.syncs.mean_ms >= VERY_SLOW_SYNC_MS or not is_busy(sample)
+    if is_starved(sample):  # A commit has waited for a processor, too.
+        return took_ms >= max(VERY_SLOW_SYNC_MS, 2 * sample.pauses.max_ms)
+    return took_ms >= VERY_SLOW_SYNC_MS or not is_busy(sample)
 
 
 def _slow_disk(timeline: Timeline, episode: Episode) -> Incident:
     nodes = listed(episode.nodes)
-    syncs = combined(sample.syncs for sample in episode.samples)
     if len(episode.nodes) == 1:
         sentence = f"{nodes}'s disk {episode.tense('is', 'was')} slow"
     else:
         sentence = f"the disks of {nodes} {episode.tense('are', 'were')} slow"
-    mean_ms = typical(sample.syncs.mean_ms for sample in episode.samples)
+    mean_ms = typical(filter(None, map(_sync_ms, episode.samples)))
     sentence += f": syncs {episode.tense('take', 'took')} {duration(mean_ms)}"
     others = combined(s.syncs for s in timeline.during(episode, timeline.others(episode.nodes)))
     if others.count:
         sentence += f", against {duration(others.mean_ms)} on the others"
-    text = f"the longest of {tally(syncs.count, 'sync')} took {duration(syncs.max_ms)}"
+    text = f"the longest sync took {duration(max(map(_longest_sync_ms, episode.samples)))}"
     otherwise = combined(sample.syncs for sample in timeline.around(episode, episode.nodes))
     if otherwise.count:
         text += f"; at other times a sync took {duration(otherwise.mean_ms)}"
-    plot = timeline.plot(episode, lambda s: s.syncs.mean_ms if s.syncs.count else None)
+    plot = timeline.plot(episode, _sync_ms)
     return Incident(
         episode=episode,
         subjects=tuple(map(show, episode.nodes)),

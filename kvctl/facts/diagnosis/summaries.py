@@ -58,7 +58,7 @@ def with_details(history: ClusterHistory, details: ClusterHistory) -> ClusterHis
 
 
 def _spliced(whole: NodeHistory, part: NodeHistory) -> NodeHistory:
-    if not part.samples:
+    if not part.samples or part.step_s >= whole.step_s:
         return whole
     earlier = [s for s in whole.samples if s.since_ms < part.samples[0].since_ms]
     later = [s for s in whole.samples[len(earlier) :] if s.until_ms > part.samples[-1].until_ms]

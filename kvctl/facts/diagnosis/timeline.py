@@ -75,6 +75,11 @@ class Episode(Struct, frozen=True):
                 return True
         return False
 
+    @property
+    def be(self) -> str:
+        """The form of "to be" for its nodes."""
+        return self.tense("is", "was") if len(self.nodes) == 1 else self.tense("are", "were")
+
     def tense(self, present: str, past: str) -> str:
         """The words that fit."""
         return present if self.ongoing else past
@@ -91,6 +96,8 @@ class Incident(Struct, frozen=True, kw_only=True):
     next: str
     effect: str = ""
     """What clients saw, apart from latency and failures."""
+    independent: bool = False
+    """Whether no other incident can have caused it."""
 
 
 class Timeline:

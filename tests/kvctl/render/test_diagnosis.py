@@ -91,7 +91,7 @@ def with_cron(commands, **figures):
 
 SLOW_DISK = {"syncs": timing(10, 150)}
 PAUSED = {"pauses": timing(1, 450)}
-STARVED = {"cpu_wait_ms": 1_800}
+STARVED = {"cpu_wait_ms": 1_800, "pauses": timing(5, 250)}
 OVERLOADED = {"requests": 20_000, "busy_ms": 1_950, "cpu_ms": 1_900}
 CONTENDED = {"hot_keys": (KeyFigures(b"stock", conflicts=80),)}
 SCANNING = with_cron({"keys": 10}, took_ms=1_800, rows=100_000)
@@ -120,6 +120,7 @@ def test_a_slow_disk_is_told_with_its_figures_and_its_time():
         ({"links": links("n3", 80)}, ("bad link", "n3")),
         ({"links": links("n3", retransmits=20)}, ("bad link", "n3")),
         ({"links": links("n3", 80)[:1]}, ("bad link", "n1", "n3")),
+        ({"syncs": Timing(), "pending_sync_ms": 9_000}, ("slow disk", "n3")),
         ({"seconds": [120], "syncs": timing(1, 20_000)}, ("slow disk", "n3")),
         ({"disk_free_bytes": lambda second: 100 * GB - second * 10**7}, ("filling disk", "n3")),
         (
@@ -133,6 +134,7 @@ def test_a_slow_disk_is_told_with_its_figures_and_its_time():
         (OVERLOADED, ("overload", "n3")),
         (SCRUBBING | {"latency": {50: 100}}, ("background work", "n3")),
         (with_cron({"sadd": 9}, errors={"WRONGTYPE": 9}), ("client errors", "cron")),
+        (STARVED | {"victims": NODES}, ("cpu shortage", *NODES)),
         # A cause with its symptoms.
         (STARVED | SLOW_DISK | {"links": links("n3", 80)}, ("stalled process", "n3")),
         (SLOW_DISK | CONTENDED | with_cron({"set": 10}, took_ms=1_500), ("slow disk", "n3")),
@@ -160,6 +162,7 @@ def test_each_cause_gives_one_finding(figures, expected):
         {"deletes": 5_000},
         FALL | {"counters": {"evicted": 3_000}},
         SCRUBBING,
+        with_cron({"hello": 9, "client": 27, "get": 9}, errors={"ERR": 9}),
         with_cron({"get": 9}, errors={"MOVED": 9}),
     ],
 )
@@ -179,6 +182,11 @@ def test_a_distant_site_is_no_slow_link():
 def test_a_symptom_stays_visible_under_its_cause():
     (finding,) = notes(history(**SLOW_DISK, **CONTENDED))
     assert "the key stock is contended" in finding.evidence[-1].text
+
+
+def test_a_slow_disk_does_not_explain_a_wrong_command():
+    found = notes(history(**SLOW_DISK, **with_cron({"sadd": 9}, errors={"WRONGTYPE": 9})))
+    assert named(found) == [("slow disk", "n3"), ("client errors", "cron")]
 
 
 def test_what_lasts_comes_before_what_is_long_over():
@@ -203,8 +211,9 @@ def test_notes_leave_the_verdict_and_the_rules_of_check_alone():
 
 def test_names_cannot_steer_the_terminal():
     label = ClientLabel("redis", name=b"\x1b[2J\xff", user="\x1b")
-    client = ClientFigures(label, {"\x1b": 9}, {"\x1b": 9}, took_ms=1_900, rows=10**6)
+    client = ClientFigures(label, {"\x1b": 9}, {"\x1b": 9})
     found = notes(history(clients=(client,)))
+    found += notes(history(clients=(replace(client, took_ms=1_900, rows=10**6),)))
     found += notes(history(hot_keys=(KeyFigures(b"\x1b", conflicts=80),)))
     assert len(found) == 3
     assert "\x1b" not in diagnosis_view(found, Diagnosis(0, 1, found, [])).text
