@@ -23,7 +23,7 @@ from kvnode import config
 TIMEOUT_S = 4.0
 """The node that matters most may be the slowest."""
 RECENT_S = 900
-DETAILS_S = 1_800
+DETAILS_S = 1_200
 """So much of the time before that is fetched in detail, where summaries stand out."""
 MARGIN_MS = 10_000
 """Summaries do not end exactly at multiples of their length."""

@@ -195,7 +195,7 @@ def filling_disk(stage: Stage, draw: Draw) -> Steps:
 
 def background_work(stage: Stage, draw: Draw) -> Steps:
     stage.start_all()
-    count = draw.rng.randint(20_000, 40_000)
+    count = draw.rng.randint(15_000, 25_000)
     stage.run_client("rows", count)
     stage.kvctl("cluster", "budget", 100)
     yield None

@@ -74,10 +74,10 @@ def sessions(count: str, expire_in_s: str = "3600") -> None:
 
 
 def rows(count: str) -> None:
-    """Store many rows quickly."""
+    """Store many large rows that compress well."""
     with Client(ENDPOINTS, 30) as kv:
-        for first in range(0, int(count), 500):
-            kv.put_many({f"row:{first + n}": random.randbytes(100) for n in range(500)})
+        for first in range(0, int(count), BATCH):
+            kv.put_many({f"row:{first + n}": random.randbytes(90) * 100 for n in range(BATCH)})
 
 
 def delete(node: str, name: str, count: str, at_once: str) -> None:

@@ -56,6 +56,8 @@ def overloads(timeline: Timeline) -> Iterator[Incident]:
 
 
 def _is_saturated(sample: NodeSample) -> bool:
+    if _background_ms(sample) > sample.busy_ms / 2:  # Beside many requests it would get less.
+        return False
     busy = sample.busy_ms >= SATURATED_MS_PER_S * sample.seconds
     return busy or sample.overloaded > REFUSED_SHARE * sample.requests
 
@@ -152,19 +154,17 @@ def _background_ms(sample: NodeSample) -> float:
 
 def _slowdown(timeline: Timeline, episode: Episode) -> Incident | None:
     samples = episode.samples
+    rate = per_second(samples, lambda sample: sample.requests)
     # Work that has lasted all the time can be compared with the other nodes only.
-    calm = timeline.around(episode, episode.nodes)
-    calm = calm or timeline.during(episode, timeline.others(episode.nodes))
-    calm = [sample for sample in calm if sample.latency]
-    if (
-        min(sum(sum(s.latency.values()) for s in each) for each in (samples, calm))
-        < COMPARED_REQUESTS_MIN
-    ):
+    calm = _without_work(timeline.around(episode, episode.nodes), rate)
+    calm = calm or _without_work(timeline.during(episode, timeline.others(episode.nodes)), rate)
+    if min(_timed_requests(samples), _timed_requests(calm)) < COMPARED_REQUESTS_MIN:
         return None
-    slow_ms, usual_ms = (typical(filter(None, map(_p90_ms, each))) for each in (samples, calm))
-    rate, usual_rate = (typical(s.requests / s.seconds for s in each) for each in (samples, calm))
-    if slow_ms < max(SLOWDOWN_FACTOR * usual_ms, usual_ms + SLOWDOWN_MS) or rate > 2 * usual_rate:
+    slow_ms = typical(filter(None, map(_p90_ms, samples)))
+    usual_ms = typical(filter(None, map(_p90_ms, calm)))
+    if slow_ms < max(SLOWDOWN_FACTOR * usual_ms, usual_ms + SLOWDOWN_MS):
         return None
+    usual_rate = per_second(calm, lambda sample: sample.requests)
     jobs = added({job: round(ms) for job, ms in s.background_ms.items()} for s in samples)
     ((job, job_ms),) = jobs.most_common(1)
     work = JOBS.get(job, show(job))
@@ -183,6 +183,20 @@ def _slowdown(timeline: Timeline, episode: Episode) -> Incident | None:
         ),
         next="let it finish, or give it less time: kvctl cluster budget 10",
     )
+
+
+def _without_work(samples: list[NodeSample], rate: float) -> list[NodeSample]:
+    """Those with little background work and a similar load. Slowed clients send less."""
+    return [
+        sample
+        for sample in samples
+        if _background_ms(sample) < BACKGROUND_MS_PER_S * sample.seconds
+        if rate / 2 <= sample.requests / sample.seconds <= rate * 10
+    ]
+
+
+def _timed_requests(samples: list[NodeSample]) -> int:
+    return sum(sum(sample.latency.values()) for sample in samples)
 
 
 def _p90_ms(sample: NodeSample) -> float | None:

@@ -173,8 +173,8 @@ def _is_starved_alone(timeline: Timeline, episode: Episode) -> bool:
 
     others = [
         other
-        for sample in episode.samples
         for node in timeline.others(episode.nodes)
+        for sample in episode.samples
         for other in timeline.between(node, sample.since_ms, sample.until_ms)
     ]
     return wait_per_cpu(episode.samples) >= STARVED_FACTOR * wait_per_cpu(others)

@@ -162,6 +162,7 @@ def test_each_cause_gives_one_finding(figures, expected):
         {"deletes": 5_000},
         FALL | {"counters": {"evicted": 3_000}},
         SCRUBBING,
+        SCRUBBING | {"busy_ms": 1_950, "requests": 1_000},
         with_cron({"hello": 9, "client": 27, "get": 9}, errors={"ERR": 9}),
         with_cron({"get": 9}, errors={"MOVED": 9}),
     ],
