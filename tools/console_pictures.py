@@ -2,7 +2,7 @@
 
     python -m tools.console_pictures DIRECTORY        (make pictures)
 
-It takes about two minutes. Latencies are those of the machine, so run it on a quiet one.
+It takes about four minutes. Latencies are those of the machine, so run it on a quiet one.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from tests.harness.kvctl.pilot import screen_text
 from tools.console_shop import Shop
 from tools.console_svg import Frame, cells_of, svg_of
 
-SIZE, DATA_SIZE = (120, 36), (120, 30)
+SIZE, DATA_SIZE, TABLES_SIZE = (120, 36), (120, 30), (120, 20)
 KEYS, PARTITIONS = 100_000, 32
 KEY = "cart:1"
 ANIMATION_BYTES_MAX = 1_000_000
@@ -222,6 +222,25 @@ async def take_data(kvctl: Kvctl, directory: Path, shop: Shop) -> None:
         await picture("largest", "b", "in all databases")
 
 
+async def take_diagnosis(kvctl: Kvctl, directory: Path) -> None:
+    """A disk is slow for a while. The console opens only afterwards."""
+    kvctl("load", "--for", "25s")
+    kvctl("fault", "slow-disk", "n3", "150ms", "--for", "30s", "--yes")
+    kvctl("load", "--for", "50s")
+    app = live_console(named_target("local"), readonly=False)
+    async with app.run_test(size=DATA_SIZE) as pilot:
+        session = Session(kvctl, app, pilot, directory)
+        await session.until(lambda: "slow disk: n3" in screen_text(app))
+        app.screen.query_one("#troubles").focus()
+        await session.press("slash", *"disk", "enter", "enter")
+        await session.until(lambda: "Sync time" in screen_text(app))
+        session.save("diagnosis")
+        await pilot.resize_terminal(*TABLES_SIZE)
+        await session.press("c")
+        await session.until(lambda: "n1 → n2" in screen_text(app))
+        session.save("compare")
+
+
 def main(directory: Path) -> None:
     """Start a cluster of its own, take the pictures, and stop it."""
     directory.mkdir(exist_ok=True)
@@ -234,6 +253,9 @@ def main(directory: Path) -> None:
         try:
             shop = Shop(kvctl.up(3, "-q", str(PARTITIONS), "--fronts", "-o", "json").json)
             asyncio.run(take_data(kvctl, directory, shop))
+            kvctl("down", "--wipe", "--yes")
+            kvctl.up(3, "-q", str(PARTITIONS))
+            asyncio.run(take_diagnosis(kvctl, directory))
             kvctl("down", "--wipe", "--yes")
             kvctl.up(5, "-q", str(PARTITIONS))
             asyncio.run(take(kvctl, directory, fill()))

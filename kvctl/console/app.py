@@ -277,7 +277,7 @@ class Console(App[None]):
         """Return the ids that `keys.toml` may name: those of all screens."""
         keys = (*keymap.TABLE_KEYS, *keymap.PANE_KEYS, *keymap.PAGE_KEYS, *keymap.REPLAY_KEYS)
         found = {key.id for key in keys}
-        owners: list[type] = [Console, KeyPage, ValueEditor, *SCREENS.values()]
+        owners: list[type] = [Console, KeyPage, ValueEditor, *(SCREENS | SUBPAGES).values()]
         for owner in owners:
             own = vars(owner).get("BINDINGS", ())
             found |= {binding.id for binding in own if isinstance(binding, Binding) and binding.id}

@@ -32,6 +32,7 @@ OWN_WORDS = (
     ("table", "browse the items of a DynamoDB table"),
     ("databases", "list the databases and tables"),
     ("largest", "scan for the largest keys and prefixes"),
+    ("compare", "compare the processes, disks and links of all nodes"),
     ("gossip", "see how the news of a dead or restarted node has spread"),
     ("vnodes", "compare modulo, one point, virtual nodes and partitions"),
     ("help", "show the keys of this screen, and what the words mean"),

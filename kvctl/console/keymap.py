@@ -367,6 +367,34 @@ GOSSIP = Key(
     about="see how the news of a dead or restarted node has spread, round by round",
     show=True,
 )
+COMPARE = Key(
+    id="compare",
+    keys="c",
+    action="subpage('compare')",
+    label="Compare",
+    about="compare the processes, disks and links of all nodes",
+    show=True,
+)
+PAN_KEYS = (
+    Key(
+        id="pan_back",
+        keys="left",
+        action="pan(1)",
+        label="Earlier",
+        about="go back in time",
+        show=True,
+        shown_as="←",
+    ),
+    Key(
+        id="pan_on",
+        keys="right",
+        action="pan(-1)",
+        label="Later",
+        about="go forward in time",
+        show=True,
+        shown_as="→",
+    ),
+)
 VNODES = Key(
     id="vnodes",
     keys="V",

@@ -32,8 +32,10 @@ from kvctl.console.app import Console
 from kvctl.console.completion import Commands
 from kvctl.console.ending import run_console
 from kvctl.console.model.asker import Asker
+from kvctl.console.model.diagnoser import Diagnoser
 from kvctl.console.model.feeds import LiveFeed
 from kvctl.console.model.sampler import Poller, Sampler
+from kvctl.console.model.view import ClusterView, concealed
 from kvctl.console.page import Page
 from kvctl.console.questionpage import QuestionPage
 from kvctl.console.screens.key import KeyPage
@@ -78,7 +80,8 @@ class LabConsole(Console):
     ) -> None:
         """`KVCTL_HOME` must be that of the lab. `after` is said at its end."""
         local, target = load("local"), named_target("local")
-        feed = LiveFeed(Sampler(Poller(cluster.addresses, local)))
+        diagnoser = Diagnoser(target, local=True)
+        feed = LiveFeed(Sampler(Poller(cluster.addresses, local, diagnoser=diagnoser)))
         runner = Runner(cluster.parser, target, local.name)
         super().__init__(feed, runner=runner, asker=Asker(target), cluster=local, commands=commands)
         self.learner = ConsoleLearner(
@@ -87,6 +90,9 @@ class LabConsole(Console):
         self.lesson = Lesson(lab, cluster, self.learner, after)
         self.teacher = threading.Thread(target=self._teach, name="lesson", daemon=True)
         self._seen = LessonState()
+
+    def _take(self, view: ClusterView) -> None:
+        super()._take(concealed(view) if self.learner.progress.conceal else view)
 
     def _teach(self) -> None:
         try:

@@ -25,6 +25,7 @@ __all__ = ["COURSE", "Lab", "load"]
 HERE = Path(__file__).parent
 COURSE = (
     "hashing", "quorums", "hints", "clocks", "cap", "gossip", "merkle", "deletes", "incident",
+    "diagnosis",
 )  # fmt: skip
 """The labs that come with kvctl, in the order in which they build on each other."""
 

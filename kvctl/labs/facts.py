@@ -132,6 +132,10 @@ class Measurement:
         """A member, drawn at random."""
         return SystemRandom().choice(self._ring.members).id
 
+    def any_of(self, words: str) -> str:
+        """One of some words with commas between them, drawn at random."""
+        return SystemRandom().choice(words.split(","))
+
     def any_owner(self, key: str) -> str:
         """An owner of a key, drawn at random."""
         return SystemRandom().choice(self._ring.owner_ids(self.partition(key)))
@@ -279,6 +283,7 @@ FACTS = {
     "copy": Fact("KEY NODE", Measurement.copy, "the copy of {0} on {1}"),
     "members": Fact("", Measurement.members, "the number of members"),
     "any-node": Fact("", Measurement.any_node, "a node"),
+    "any-of": Fact("TEXT", Measurement.any_of, "one of {0}"),
     "any-owner": Fact("KEY", Measurement.any_owner, "an owner of {0}"),
     "events": Fact("TEXT", Measurement.events, "the number of events with `{0}`"),
     "others": Fact("NODE", Measurement.others, "the rest beside {0}"),

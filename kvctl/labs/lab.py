@@ -37,7 +37,7 @@ LETTERS = "abcdef"
 """The names of the choices of a step."""
 SCREENS = (
     "overview", "ring", "nodes", "hints", "repair", "faults", "events", "plots", "keys", "plan",
-    "activity", "gossip", "vnodes", "databases", "largest",
+    "activity", "gossip", "vnodes", "databases", "largest", "compare",
 )  # fmt: skip
 """The screens that a step can open by their names alone."""
 SCREENS_OF = ("key", "node")
@@ -62,6 +62,7 @@ class StepTable(Struct, frozen=True, kw_only=True):
     ask: str = ""
     do: tuple[str, ...] = ()
     hidden: bool = False
+    conceal: bool = False
     then: str = ""
     choice: tuple[dict[str, Any], ...] = ()
 
@@ -98,6 +99,8 @@ class LabStep(Struct, frozen=True, kw_only=True):
     do: tuple[ScriptLine, ...]
     hidden: bool
     """Whether the learner sees nothing of the setup, and a command only on request."""
+    conceal: bool
+    """Whether the console leaves out injected faults and the findings of the diagnosis."""
     then: Template
     choices: tuple[LabChoice, ...]
 
@@ -234,6 +237,7 @@ def _step(raw: dict[str, Any], place: Location, reader: ScriptReader) -> LabStep
         ask=ask,
         do=do,
         hidden=table.hidden,
+        conceal=table.conceal,
         then=text("then"),
         choices=tuple(choices),
     )

@@ -26,6 +26,7 @@ from kvctl.labs.facts import FACTS
 from kvctl.labs.lab import LETTERS, Lab, LabStep
 from kvctl.labs.script import (
     UNKNOWN,
+    Conditional,
     Fill,
     Invoke,
     Let,
@@ -78,6 +79,8 @@ class LessonState(Struct, frozen=True, kw_only=True):
     prediction: int | None = None
     secret: bool = False
     """Whether the lab is doing something that the learner is to find out later."""
+    conceal: bool = False
+    """As in `LabStep`."""
 
 
 class Learner(Protocol):
@@ -121,7 +124,7 @@ class Lesson:
         self._title, self._step, self._screen = "", 0, ""
         self._notes: list[Note] = []
         self._prediction: int | None = None
-        self._secret = False
+        self._secret = self._conceal = False
         self.score = Score()
 
     def run(self) -> Score:
@@ -145,10 +148,11 @@ class Lesson:
     def _begin(self, title: str) -> None:
         self._title, self._step, self._notes = title, self._step + 1, []
         self._last, self._prediction, self._screen = None, None, ""
-        self._secret = False
+        self._secret = self._conceal = False
 
     def _run_step(self, step: LabStep) -> None:
         self._secret = step.hidden
+        self._conceal = step.conceal
         for line in step.setup:
             self._show("busy", "setting the scene")
             self._perform(line)
@@ -183,6 +187,9 @@ class Lesson:
                     self._last = ran = self._cluster.run(words)
                     if ran.exit:
                         self._problem(f"The lab's own `{typed(words)}` failed: {ran.err}")
+                case Conditional():
+                    if not line.condition.unmet(lookup, self._phrase):
+                        self._perform(line.command)
                 case Let():
                     self._names[line.name] = line.value.filled(lookup)
                 case Fill():
@@ -356,6 +363,7 @@ class Lesson:
                 screen=self._screen,
                 prediction=self._prediction,
                 secret=self._secret,
+                conceal=self._conceal,
             )
         )
 

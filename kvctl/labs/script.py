@@ -112,6 +112,13 @@ class Invoke(Struct, frozen=True):
     words: tuple[Template, ...]
 
 
+class Conditional(Struct, frozen=True):
+    """`if CONDITION then kvctl ...`: a command that the lab itself runs, if the condition holds."""
+
+    condition: Until
+    command: Invoke
+
+
 class Let(Struct, frozen=True):
     """`let NAME = TEXT`: measure now, and keep the value for the rest of the lab."""
 
@@ -137,7 +144,7 @@ class Mark(Struct, frozen=True):
     """`mark`: facts that count changes count from here."""
 
 
-ScriptLine: TypeAlias = Invoke | Let | Until | Fill | Sleep | Mark
+ScriptLine: TypeAlias = Invoke | Conditional | Let | Until | Fill | Sleep | Mark
 
 
 def command_problem(words: Sequence[str], parser: Parser) -> str:
@@ -232,6 +239,11 @@ class ScriptReader:
         match verb:
             case "kvctl":
                 return self._invoke(rest)
+            case "if":
+                condition, found, command = rest.partition(" then kvctl ")
+                if not found:
+                    raise LabError("write `if CONDITION then kvctl COMMAND`")
+                return Conditional(self.condition(condition), self._invoke(command))
             case "let":
                 return self._let(rest)
             case "until":
@@ -246,6 +258,7 @@ class ScriptReader:
                 return Mark()
         raise LabError(
             f"`{text:.60}` is no line of a lab: write `kvctl COMMAND`, `let NAME = TEXT`, "
+            "`if CONDITION then kvctl COMMAND`, "
             f"`until CONDITION`, `fill PREFIX COUNT VALUE`, `sleep SECONDS` or `mark`"
         )
 

@@ -179,7 +179,7 @@ async def look(address: str, devtools: str) -> None:
             await page.call("Network.enable")
             await page.call("Page.navigate", url=f"http://{address}/")
             await page.until("VIEW ONLY.*READ-WRITE")
-            await page.until("nothing is wrong")
+            await page.until("nothing is wrong|NOTE")  # a busy machine rightly gets a note
             while await page.colours() < 4:
                 assert time.monotonic() < deadline + WAIT_S, "nothing was drawn"
                 await asyncio.sleep(0.1)

@@ -7,6 +7,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 import boto3
 import pytest
@@ -22,6 +23,11 @@ from tools.live.watching import eventually
 def node() -> Iterator[TemporaryCluster]:
     with cluster(1) as running:
         yield running
+
+
+@pytest.fixture(autouse=True)
+def own_home(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
 
 
 def records(node: TemporaryCluster) -> list[str]:
@@ -108,3 +114,14 @@ def test_an_interrupted_flush_does_not_look_successful(
     assert eventually(lambda: any(text.startswith(f"{sent}: {outcome}") for text in records(node)))
     with redis.Redis.from_url(node.redis_url) as client:
         client.flushall()
+
+
+def test_a_forced_removal_is_recorded_with_its_node() -> None:
+    with cluster(2) as pair:
+        pair.kill("n2")
+        kvctl = [sys.executable, "-m", "kvctl", "--connect", pair.node("n1").address, "cluster"]
+        subprocess.run([*kvctl, "force-remove", "n2", "--yes"], check=True)
+        subprocess.run([*kvctl, "plan"], check=True)
+        commit = [*kvctl, "commit", "--yes"]  # refused until n2 is marked down
+        assert eventually(lambda: subprocess.run(commit, check=False).returncode == 0, 60)
+        assert "native client at HOST sent cluster commit of force-remove n2: done" in records(pair)

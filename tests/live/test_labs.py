@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import signal
@@ -24,6 +25,7 @@ from tests.harness.kvctl.terminal import WAIT_S, Terminal
 LEARN = [sys.executable, "-m", "kvctl", "learn"]
 OUTCOMES = {
     "cap": "cbaca",
+    "diagnosis": "NF",
     "merkle": "cacc",
     "gossip": "bcabc",
     "incident": "*cb",
@@ -33,7 +35,7 @@ OUTCOMES = {
     "clocks": "acab",
     "deletes": "cabb",
 }
-"""What happens at each question, the longest lab first. `*` has to be found out."""
+"""What happens at each question, the longest lab first. `*`, `N` and `F` have to be found out."""
 
 
 def env_in(folder: Path) -> dict[str, str]:
@@ -79,6 +81,16 @@ def diagnosed(cluster: LabCluster) -> str:
     return "abcde"[int(number) - 1]
 
 
+def injected(cluster: LabCluster) -> dict[str, str]:
+    """The letters of the node and of its fault."""
+    listed = cluster.run(["events", "--kind", "fault,operator", "-o", "jsonl"]).out
+    event = json.loads(listed.splitlines()[0])
+    number = re.findall(r"\bn(\d)\b", f"{event['text']} {event['node']}")[0]
+    kinds = {"slow-disk": "a", "delay": "b", "pause": "c"}
+    (fault,) = (letter for kind, letter in kinds.items() if kind in event["text"])
+    return {"N": "abc"[int(number) - 1], "F": fault}
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("name", OUTCOMES)
@@ -90,7 +102,11 @@ def test_each_lab_goes_as_it_teaches(name: str) -> None:
     def decide(now: LessonState) -> str:
         if now.phase != "ask":
             return ""
-        letter = next(expected).replace("*", diagnosed(cluster) if name == "incident" else "")
+        letter = next(expected)
+        if letter == "*":
+            letter = diagnosed(cluster)
+        elif letter in "NF":
+            letter = injected(cluster)[letter]
         wrong = len(verdicts) % 2
         verdicts.append(f"Not quite: it was {letter})" if wrong else f"Right: {letter})")
         return ("b" if letter == "a" else "a") if wrong else letter

@@ -35,8 +35,10 @@ Step = tuple[str, Sequence[str]]
 
 TRAFFIC = r"\$ kvctl load  [1-9][\d,]* acknowledged, [\d,]+ read back, 0 lost"
 HELP = r"Help[\s\S]*On this screen"
+NO_WARNING = r"(nothing is wrong|ENDS.*\n\W*NOTE )"
+"""Notes are listed last. A busy machine rightly gets one."""
 README: list[Step] = [
-    ("H", [r"5 up [\s\S]*no faults[\s\S]*UN +n3 ▇▇", rf"{RING}[\s\S]*nothing is wrong"]),
+    ("H", [r"5 up [\s\S]*no faults[\s\S]*UN +n3 ▇▇", rf"{RING}[\s\S]*{NO_WARNING}"]),
     ("L", [TRAFFIC]),
     ("?", [HELP]),
     ("q", ["ended with 0"]),

@@ -40,7 +40,7 @@ def events(
         bool, typer.Option("--follow", "-f", "--watch", help="Show new events until Ctrl-C.")
     ] = False,
     since: Annotated[
-        str | None, typer.Option(metavar="TIME", help="Only the last 5m, 1h, ...")
+        str | None, typer.Option(metavar="TIME", help="The last 5m, 1h, ..., also across restarts.")
     ] = None,
     node: Annotated[
         str | None, typer.Option("--node", metavar="NODE,...", help="About or from these nodes.")
@@ -70,9 +70,23 @@ def events(
         level=level,
     )
     found = [event for event in _all(ctl) if wanted.wants(event)]
+    if back is not None:
+        found = _with_stored(ctl, found, wanted)
     if not follow:
         return ctl.show(events_view(found, limit))
     return _follow(ctl, found, wanted, seconds(every), limit)
+
+
+def _with_stored(ctl: Ctl, found: list[Event], wanted: Filter) -> list[Event]:
+    """Add the events that only the nodes' history has, as those from before a restart."""
+    from kvctl.facts.happenings import identity
+    from kvnode.config import HISTORY_STEPS_S
+
+    history = ctl.client().admin.history(wanted.since_ms, step_s=HISTORY_STEPS_S[-1])
+    stored = [event for node in history.nodes.values() for event in node.events]
+    known = set(map(identity, stored))
+    events = [*filter(wanted.wants, stored), *(e for e in found if identity(e) not in known)]
+    return sorted(events, key=lambda event: event.wall_ms)
 
 
 def _all(ctl: Ctl) -> list[Event]:

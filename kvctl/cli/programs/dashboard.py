@@ -92,6 +92,7 @@ def live_console(target: Target, *, readonly: bool, record: Path | None = None) 
     from kvctl.console.actions import Runner
     from kvctl.console.app import Console
     from kvctl.console.model.asker import Asker
+    from kvctl.console.model.diagnoser import Diagnoser
     from kvctl.console.model.feeds import LiveFeed
     from kvctl.console.model.recording import Recorder
     from kvctl.console.model.sampler import Poller, Sampler
@@ -100,8 +101,9 @@ def live_console(target: Target, *, readonly: bool, record: Path | None = None) 
     cluster = local_cluster_of(target)
     recorder = Recorder(record) if record is not None else None
     runner = Runner(parse_line, target, cluster.name if cluster else None)
+    poller = Poller(target.addresses, cluster, target, Diagnoser(target, local=cluster is not None))
     return Console(
-        LiveFeed(Sampler(Poller(target.addresses, cluster, target)), recorder, str(record or "")),
+        LiveFeed(Sampler(poller), recorder, str(record or "")),
         readonly=readonly,
         runner=runner,
         asker=Asker(target),

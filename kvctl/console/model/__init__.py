@@ -5,6 +5,8 @@ view.py        `ClusterView`: everything the pages show, made from the last view
 sample.py      what one look at the cluster found
 sampler.py     looks at the cluster once a second, in a thread of its own
 rates.py       rates per second between two reports of a node
+history.py     the nodes' stored samples as the points of plots
+diagnoser.py   runs the diagnosis beside the polls
 progress.py    how far the repair has come, and how long it will take
 troubles.py    what is wrong, why, and when it ends
 feeds.py       where views come from: a running cluster or a recording

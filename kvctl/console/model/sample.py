@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from kvctl.facts.diagnosis.causes import Diagnosis
 from kvctl.facts.rules import Finding
 from kvctl.render.faults import Listed
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
@@ -58,6 +59,8 @@ class Sample(Struct, frozen=True, kw_only=True):
     """Nodes that wait outside the ring."""
     scanned: tuple[Finding, ...] = ()
     """Warnings of `kvctl check` that take a scan, as of the last one."""
+    diagnosis: Diagnosis | None = None
+    """Set if one has ended since the last poll."""
 
 
 def nonsense(answer: ClusterReport) -> str:

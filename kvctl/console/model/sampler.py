@@ -21,6 +21,7 @@ import msgspec
 from kvctl.client.blocking import Client
 from kvctl.client.call import Call
 from kvctl.client.errors import KvError
+from kvctl.console.model.diagnoser import Diagnoser
 from kvctl.console.model.sample import GONE, HELD, RUNS, NodeProcess, Sample, nonsense
 from kvctl.facts.rules import OK, Finding
 from kvctl.operate.modes import check_modes
@@ -64,12 +65,17 @@ class Poller:
     """Polls the cluster once for each call. It keeps its connections and what it has learnt."""
 
     def __init__(
-        self, addresses: Sequence[str], cluster: Cluster | None = None, target: Target | None = None
+        self,
+        addresses: Sequence[str],
+        cluster: Cluster | None = None,
+        target: Target | None = None,
+        diagnoser: Diagnoser | None = None,
     ) -> None:
         """`cluster` is set for a cluster on this machine, whose processes can be seen too. A
         `target` has the credential, and is scanned now and then for the rule `modes`.
         """
         self._target = target
+        self._diagnoser = diagnoser
         self._scanned: tuple[Finding, ...] = ()
         self._scan_due = 0.0
         self._addresses = list(addresses)
@@ -142,6 +148,7 @@ class Poller:
         if self._late:
             self._late = False
             self._avoid(before)
+        unreachable = [node for node in self._silent if node not in reports]
         return Sample(
             at_ms=0,
             asked=answer.asked,
@@ -151,6 +158,7 @@ class Poller:
             traces=traces,
             outside=answer.outside,
             scanned=self._scanned,
+            diagnosis=self._diagnoser.take(unreachable) if self._diagnoser else None,
         )
 
     def _scan(self, target: Target) -> None:

@@ -9,6 +9,7 @@ text says what the trouble waits for. Never: has a health rule of its own, or gu
 from __future__ import annotations
 
 import shlex
+from collections import Counter
 from collections.abc import Iterator
 from math import ceil
 
@@ -71,6 +72,13 @@ class Trouble(Struct, frozen=True):
     """A kvctl command that helps; empty when there is none."""
     advice: str = ""
     """What `kvctl check` recommends."""
+    finding: Finding | None = None
+    """Set for a finding of the diagnosis, which has evidence."""
+
+    @property
+    def is_over(self) -> bool:
+        """Whether it is an incident that has ended."""
+        return self.finding is not None and self.finding.ended_ms is not None
 
 
 class Availability(Struct, frozen=True):
@@ -132,6 +140,7 @@ def troubles_of(view: ClusterView, now_ms: int) -> list[Trouble]:
             if finding.state != OK:
                 found += _rows_of(finding, view, now_ms)
     found += _faults(view, now_ms)
+    found += _diagnosed(view)
     return sorted(found, key=lambda trouble: LEVELS.index(trouble.level))
 
 
@@ -160,6 +169,29 @@ def _rows_of(finding: Finding, view: ClusterView, now_ms: int) -> list[Trouble]:
             )
         ]
     return [replace(row, level=level, advice=finding.next) for row in rows]
+
+
+def _diagnosed(view: ClusterView) -> Iterator[Trouble]:
+    """The findings of `kvctl diagnose` in the nodes' history, in its order."""
+    if view.diagnosis is None or view.problem:
+        return
+    repeats: Counter[str] = Counter()
+    for note in view.diagnosis.notes:
+        what = f"{note.rule}: {', '.join(note.subjects)}" if note.subjects else note.rule
+        repeats[what] += 1
+        ends = "ongoing"
+        if note.ended_ms is not None:
+            ends = f"ended {span(max(0, view.diagnosis.until_ms - note.ended_ms))} ago"
+        yield Trouble(
+            key=f"{what} {repeats[what]}",
+            level=NOTE,
+            what=what,
+            why=note.detail,
+            heals=ends,
+            command=_command_in(note.next),
+            advice=note.next,
+            finding=note,
+        )
 
 
 def _command_in(advice: str) -> tuple[str, ...]:

@@ -18,6 +18,7 @@ from msgspec import Struct
 from kvctl.console.model.progress import exchanges_left
 from kvctl.console.model.rates import LastReport, Rates, percentiles, rates_of, total
 from kvctl.console.model.sample import NodeProcess, Sample, cluster_report
+from kvctl.facts.diagnosis.causes import Diagnosis
 from kvctl.facts.faults import Told
 from kvctl.facts.happenings import identity
 from kvctl.facts.health import DOWN, UP, Held, held, sights
@@ -31,9 +32,9 @@ from kvnode.protocol.ring import Move, Ring
 from kvnode.protocol.types import NodeId
 
 POINTS_MAX = 600
-"""Plots go back ten minutes."""
+"""The console keeps ten minutes of its own points."""
 POINTS_MAX_LARGE = 120
-"""Plots of clusters with more than `LARGE` nodes go back two minutes."""
+"""Two minutes, of a cluster with more than `LARGE` nodes."""
 LARGE = 32
 EVENTS_MAX = 2_000
 WINDOWS_MAX = 200
@@ -169,6 +170,8 @@ class ClusterView(Struct, frozen=True, kw_only=True):
     traces: tuple[SeenTrace, ...] = ()
     """Exchanges that repaired keys, oldest first; while there are none, the last other one."""
     reshaping: Reshaping | None = None
+    diagnosis: Diagnosis | None = None
+    """The latest one."""
 
     @property
     def problem(self) -> str:
@@ -225,6 +228,19 @@ def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView
         last_reports=kept,
         traces=_traces(view.traces, sample, ring),
         reshaping=_reshaping(view, ring, sample.at_ms),
+        diagnosis=sample.diagnosis or view.diagnosis,
+    )
+
+
+def concealed(view: ClusterView) -> ClusterView:
+    """The view without injected faults and findings, for a learner who is to find the cause."""
+    return msgspec.structs.replace(
+        view,
+        rows=tuple(msgspec.structs.replace(row, faults=()) for row in view.rows),
+        faults=(),
+        windows=(),
+        events=tuple(event for event in view.events if event.kind not in ("fault", "operator")),
+        diagnosis=None,
     )
 
 

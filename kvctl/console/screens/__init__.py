@@ -12,6 +12,8 @@ keys.py        the data browser; `key.py` for one, `item.py` for an item of a ta
 plan.py        changes of members
 activity.py    hot keys, slow requests and clients; the largest keys
 gossip.py      how news spreads; it has no number, like the next ones
+evidence.py    a finding of the diagnosis, with its plots
+compare.py     the nodes side by side, and their links
 databases.py   the databases and tables to browse
 contexts.py    the clusters to switch to
 vnodes.py      four ways to place the same keys
@@ -21,6 +23,7 @@ from __future__ import annotations
 
 from kvctl.console.page import Page
 from kvctl.console.screens.activity import ActivityScreen, LargestPage
+from kvctl.console.screens.compare import ComparePage
 from kvctl.console.screens.databases import DatabasesPage
 from kvctl.console.screens.events import Events
 from kvctl.console.screens.faults import Faults
@@ -52,6 +55,6 @@ SCREENS: dict[str, type[Page]] = {
     )
 }
 SUBPAGES: dict[str, type[Page]] = {
-    page.NAME: page for page in (GossipPage, VirtualNodes, DatabasesPage, LargestPage)
+    page.NAME: page for page in (GossipPage, VirtualNodes, DatabasesPage, LargestPage, ComparePage)
 }
 """The pages that are opened by name, over the screen that is open."""

@@ -116,7 +116,7 @@ class ActivityScreen(RankingPage):
 
     def on_mount(self) -> None:
         """Set the titles, and ask once a second."""
-        titles = "Hot keys", "Slowest requests of the last 5 minutes", "Clients"
+        titles = "Hot keys", "Slowest recent requests", "Clients"
         for table, title in zip(self.query(KeyTable), titles, strict=True):
             table.border_title, table.ranking = title, True
         super().on_mount()

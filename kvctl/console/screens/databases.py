@@ -33,16 +33,19 @@ class DatabasesPage(QuestionPage[list[Row]]):
     def question(self, client: Client) -> list[Row]:
         """List the databases that have keys, then the tables, then the empty databases."""
         used, empty = [], []
+        reports = filter(None, self.board.view.sample.reports)
+        caches = {cache.db for report in reports for cache in report.caches}
         for database in databases(client):
             name = f"db {database.db}"
+            kind = "cache" if database.db in caches else "database"
             keys = [item.key for item in database.scan(limit=COUNTED_MAX + 1, r=1)]
             if not keys:
-                empty.append(Row(name, ((name, "dim"), ("database", "dim"), ("empty", "dim"))))
+                empty.append(Row(name, ((name, "dim"), (kind, "dim"), ("empty", "dim"))))
             else:
                 count = tally(len(keys), "key")
                 if len(keys) > COUNTED_MAX:
                     count = f"over {COUNTED_MAX} keys"
-                used.append(Row(name, (name, "database", f"{count}, from {show(keys[0])}")))
+                used.append(Row(name, (name, kind, f"{count}, from {show(keys[0])}")))
         for table in list_tables(client):
             key = " and ".join(name for name, _ in table.schema.key)
             cells = (table.name, ("DynamoDB table", "accent"), f"items by {key}")

@@ -19,6 +19,7 @@ from kvctl.console.actions import Action
 from kvctl.console.keymap import Key, bindings
 from kvctl.console.model.view import ClusterView
 from kvctl.console.page import Page
+from kvctl.console.periods import Period, PlotPoints
 from kvctl.console.screens.node import NodePage, glance
 from kvctl.console.text.figures import count, size, span
 from kvctl.console.text.status import WIDE
@@ -93,6 +94,7 @@ class Hints(Page):
         """Set the titles."""
         self.query_one("#hints").border_title = "Hints"
         self.query_one("#past").border_title = "Number of hints"
+        self._points = PlotPoints(self)
         super().on_mount()
 
     def show(self, view: ClusterView, now_ms: int) -> None:
@@ -103,7 +105,7 @@ class Hints(Page):
         # The plot gets the lines that the table does not need.
         low = self.has_class("-low")
         hints.styles.height = "1fr" if low else min(len(view.hints) + 3, self.size.height // 2)
-        points = [p for p in view.points if p.at_ms >= view.at_ms - PLOT_MS]
+        points = self._points.of(view, Period(PLOT_MS))
         series = Series(
             "hints", "three", tuple(None if p.hints is None else float(p.hints) for p in points)
         )

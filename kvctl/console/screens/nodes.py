@@ -14,7 +14,7 @@ from textual.containers import Horizontal, Vertical
 from textual.widget import Widget
 
 from kvctl.console.actions import Action
-from kvctl.console.keymap import GOSSIP, NODE_KEYS, bindings
+from kvctl.console.keymap import COMPARE, GOSSIP, NODE_KEYS, bindings
 from kvctl.console.model.view import ClusterView, NodeRow
 from kvctl.console.page import Page
 from kvctl.console.screens.node import NodePage, glance
@@ -55,7 +55,7 @@ class Nodes(Page):
 
     NAME = "nodes"
     FOCUS = "#all"
-    BINDINGS: ClassVar[list[BindingType]] = bindings((GOSSIP, *NODE_KEYS))
+    BINDINGS: ClassVar[list[BindingType]] = bindings((GOSSIP, *NODE_KEYS, COMPARE))
 
     def body(self) -> Iterable[Widget]:
         """The table; below it the matrix and the events, beside the selected node."""

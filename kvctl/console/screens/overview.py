@@ -15,7 +15,7 @@ from textual.containers import Horizontal, Vertical
 from textual.widget import Widget
 
 from kvctl.console.actions import Action
-from kvctl.console.keymap import Key, bindings
+from kvctl.console.keymap import COMPARE, Key, bindings
 from kvctl.console.model.troubles import (
     CRITICAL,
     DEGRADED,
@@ -25,6 +25,8 @@ from kvctl.console.model.troubles import (
 )
 from kvctl.console.model.view import ClusterView, NodeRow
 from kvctl.console.page import Page
+from kvctl.console.periods import Period, PlotPoints
+from kvctl.console.screens.evidence import EvidencePage
 from kvctl.console.screens.node import NodePage
 from kvctl.console.text import cells
 from kvctl.console.text.events import event_lines
@@ -39,6 +41,7 @@ from kvctl.console.widgets.plot import Plot, Series, picture_of
 from kvctl.console.widgets.table import Column, KeyTable
 from kvctl.console.widgets.tones import Cell, Line
 
+WRONG, EARLIER = "What is wrong, and when it ends", "Earlier incidents; nothing is wrong now"
 PLOT_MS = 60_000
 TROUBLES_LEAST, TROUBLES_MOST = 3, 7
 AROUND = 4
@@ -91,7 +94,7 @@ class Overview(Page):
     ANSWERS = True
     INVITES_TRAFFIC = True
     FOCUS = "#troubles"
-    BINDINGS: ClassVar[list[BindingType]] = bindings(KEYS)
+    BINDINGS: ClassVar[list[BindingType]] = bindings((*KEYS, COMPARE))
 
     def body(self) -> Iterable[Widget]:
         """The answer, the ring, the nodes with a plot, the troubles, the events."""
@@ -111,11 +114,11 @@ class Overview(Page):
         for name, title in (
             ("nodes", "Nodes"),
             ("plot", "Latency, log scale"),
-            ("troubles", "What is wrong, and when it ends"),
             ("events", "Events"),
         ):
             self.query_one(f"#{name}").border_title = title
         self._commands: dict[str, tuple[str, ...]] = {}
+        self._points = PlotPoints(self)
         super().on_mount()
 
     def show(self, view: ClusterView, now_ms: int) -> None:
@@ -129,6 +132,10 @@ class Overview(Page):
         self._commands = {trouble.key: trouble.command for trouble in troubles}
         listed = self.query_one("#troubles", KeyTable)
         listed.show([trouble_row(trouble) for trouble in troubles])
+        all_over = all(trouble.is_over for trouble in troubles)
+        title = EARLIER if troubles and all_over else WRONG
+        if listed.border_title != title:
+            listed.border_title = title
         # The events get the lines that the troubles do not need.
         listed.set_class(not troubles, "empty")
         frame = 3 if self.has_class("-tall") else 2
@@ -178,7 +185,7 @@ class Overview(Page):
 
     def _show_latency(self, view: ClusterView) -> None:
         since_ms = max(view.at_ms - PLOT_MS, 0)
-        points = [point for point in view.points if point.at_ms >= view.at_ms - PLOT_MS]
+        points = self._points.of(view, Period(PLOT_MS))
         series = (
             Series("p99", "two", tuple(point.p99_ms for point in points)),
             Series("p50", "one", tuple(point.p50_ms for point in points)),
@@ -200,13 +207,16 @@ class Overview(Page):
         return self._commands.get(self.query_one("#troubles", KeyTable).cursor_key, ())
 
     def on_key_table_row_selected(self, event: KeyTable.RowSelected) -> None:
-        """Open the page of a node, or all details of a trouble."""
+        """Open the page of a node, the evidence of a finding, or all details of a trouble."""
         if event.table.id == "nodes":
             self.app.push_screen(NodePage(self.board, event.key))
             return
         troubles = troubles_of(self.board.view, self.board.now_ms())
         trouble = next((each for each in troubles if each.key == event.key), None)
-        if trouble is not None:
+        diagnosis = self.board.view.diagnosis
+        if trouble is not None and trouble.finding is not None and diagnosis is not None:
+            self.app.push_screen(EvidencePage(self.board, diagnosis, trouble.finding))
+        elif trouble is not None:
             lines = trouble_lines(trouble, min(self.size.width - 20, 90))
             self.app.push_screen(TextDialog(trouble.level.capitalize(), lines))
 
@@ -294,6 +304,8 @@ def node_row(row: NodeRow, name: Cell) -> table.Row:
 def trouble_row(trouble: Trouble) -> table.Row:
     """Return the table row of a trouble."""
     tone = LEVEL_TONES.get(trouble.level, "plain")
+    if trouble.finding is not None and not trouble.is_over:
+        tone = "warn"
     return table.Row(
         key=trouble.key,
         cells=((trouble.level, tone), (trouble.what, tone), trouble.why, trouble.heals),

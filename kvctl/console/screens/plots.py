@@ -1,7 +1,7 @@
 """Plots: latency, throughput, errors and hints over time, with the times of faults in the background.
 
 Promises: all plots have the same time axis; missing data is a gap. Never: averages percentiles:
-each one is computed over all requests of its second.
+each one is computed over all requests of its time.
 """
 
 from __future__ import annotations
@@ -9,18 +9,22 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import ClassVar
 
+from msgspec.structs import replace
 from textual.binding import BindingType
 from textual.containers import Grid
+from textual.content import Content
 from textual.widget import Widget
 
 from kvctl.console.actions import Action
-from kvctl.console.keymap import Key, bindings
+from kvctl.console.keymap import PAN_KEYS, Key, bindings
 from kvctl.console.model.view import ClusterView, Point
 from kvctl.console.page import Page
-from kvctl.console.text.figures import rate, took
+from kvctl.console.periods import Period, PlotPoints
+from kvctl.console.text.figures import rate, round_span, took
 from kvctl.console.widgets.plot import Plot, Series, picture_of
+from kvctl.console.widgets.tones import clean
 
-SPANS_S = (30, 60, 120, 300, 600)
+SPANS_S = (30, 60, 120, 300, 600, 1_800, 3_600, 21_600, 86_400)
 ACTS = (
     Key(
         id="zoom_in",
@@ -36,28 +40,11 @@ ACTS = (
         keys="down",
         action="zoom(1)",
         label="Farther",
-        about="show a longer time span, up to ten minutes",
+        about="show a longer time span, up to a day",
         show=True,
         shown_as="↓",
     ),
-    Key(
-        id="pan_back",
-        keys="left",
-        action="pan(1)",
-        label="Earlier",
-        about="go back in time",
-        show=True,
-        shown_as="←",
-    ),
-    Key(
-        id="pan_on",
-        keys="right",
-        action="pan(-1)",
-        label="Later",
-        about="go forward in time",
-        show=True,
-        shown_as="→",
-    ),
+    *PAN_KEYS,
 )
 BESIDE = len("errors 12.4k")
 """The width of the longest name beside a line: with it, all plots have the same time axis."""
@@ -88,40 +75,46 @@ class Plots(Page):
         with Grid(id="plots"):
             for name, _, _, _ in PLOTS:
                 form = took if name == "latency" else "{:,.0f}".format if name == "kept" else rate
-                yield Plot(form, empty="no requests", id=name)
+                yield Plot(form, empty="no requests" if name == "latency" else "no data", id=name)
 
     def on_mount(self) -> None:
         """Set the titles."""
-        self._span, self._back = 2, 0.0
+        self._period = Period(SPANS_S[2] * 1000)
+        self._points = PlotPoints(self)
         for name, title, _, _ in PLOTS:
             self.query_one(f"#{name}").border_title = title
         super().on_mount()
 
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show the chosen time span of this view."""
-        span_ms = SPANS_S[self._span] * 1000
-        until = view.at_ms - round(self._back * span_ms)
-        points = [p for p in view.points if until - span_ms <= p.at_ms <= until]
+        since_ms, until_ms = self._period.bounds(view.at_ms)
+        points = self._points.of(view, self._period)
         times = [p.at_ms for p in points]
         for name, _, log, figures in PLOTS:
             series = tuple(
                 Series(label, tone, tuple(map(get, points))) for label, tone, get in figures
             )
             plot = self.query_one(f"#{name}", Plot)
-            plot.show(
-                picture_of(times, series, view.windows, until - span_ms, log=log, beside=BESIDE)
-            )
-            ago_s = round(self._back * span_ms / 1000)
-            plot.border_subtitle = f"until {ago_s}s ago" if ago_s else plot.named()
+            picture = picture_of(times, series, view.windows, since_ms, log=log, beside=BESIDE)
+            if until_ms < view.at_ms:
+                plot.show(replace(picture, since_ms=since_ms, until_ms=until_ms, wall_clock=True))
+                caption = f"until {round_span((view.at_ms - until_ms) // 1000)} ago"
+            else:
+                plot.show(picture)
+                caption = plot.named()
+            caption = "; ".join(filter(None, (caption, clean(self._points.problem))))
+            plot.border_subtitle = Content(caption) if caption else None
 
     def action_zoom(self, by: int) -> None:
         """Show a longer time span, or a shorter one."""
-        self._span = min(max(0, self._span + by), len(SPANS_S) - 1)
+        place = SPANS_S.index(self._period.length_ms // 1000) + by
+        if 0 <= place < len(SPANS_S):
+            self._period = self._period._replace(length_ms=SPANS_S[place] * 1000)
         self.renew()
 
     def action_pan(self, by: int) -> None:
         """Move by half a width into the past, or back."""
-        self._back = min(max(0.0, self._back + by / 2), 20.0)
+        self._period = self._period.panned(by, self.board.view.at_ms)
         self.renew()
 
     def subject(self) -> Action:

@@ -4,6 +4,7 @@ status.py     the two status lines at the top of every page
 events.py     events, with similar ones folded into one line
 facts.py      one node in words
 matrix.py     how each node sees every other node
+comparison.py the rows that compare nodes and links
 cells.py      the colour and the letter of a node, and a quorum in words
 ringscene.py  what the drawn ring shows: its nodes, the way of a key, the moves
 ringpicture.py  that scene as a circle, on a `canvas.py` of half-blocks and braille

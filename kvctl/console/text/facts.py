@@ -16,6 +16,7 @@ from kvctl.console.text.figures import age, count, rate, size, span, took
 from kvctl.console.widgets.tones import Cell, Line, spark
 from kvctl.facts.tombstones import tombstones_text
 from kvctl.output import show, tally
+from kvnode.protocol.caches import CacheView
 from kvnode.protocol.reports import NodeReport
 
 NAME = 13
@@ -75,6 +76,7 @@ def _report_facts(row: NodeRow, report: NodeReport, width: int) -> list[Line]:
         ),
         ("owns", f"{row.partitions} partitions, {row.primaries} as first owner", "plain"),
         ("holds", f"{report.keys:,} keys, {size(report.value_bytes)}", "plain"),
+        *map(_cache_fact, report.caches),
         *[("deleted", text, "plain") for text in [tombstones_text([report])] if text],
         ("disk", f"{size(report.disk_bytes)} used, {size(report.disk_free_bytes)} free", "plain"),
         ("engine", f"{report.engine}, durability {report.durability}", "plain"),
@@ -106,12 +108,16 @@ def _report_facts(row: NodeRow, report: NodeReport, width: int) -> list[Line]:
         if hits or misses:
             clients += f", hits {count(hits)}, misses {count(misses)}"
         facts.append((show(door.protocol), f"{show(door.address)}, {clients}", "plain"))
-    for cache in report.caches:
-        used = f"{size(cache.used_bytes)} of {size(cache.budget_bytes)}, {count(cache.evictions)} evicted"
-        if cache.full:
-            used += ", refuses writes"
-        facts.append((f"cache {cache.db}", used, "warn" if cache.full else "plain"))
     return [line for name, text, tone in facts for line in fact(name, text, width, tone)]
+
+
+def _cache_fact(cache: CacheView) -> tuple[str, str, str]:
+    used = (
+        f"{size(cache.used_bytes)} of {size(cache.budget_bytes)}, {count(cache.evictions)} evicted"
+    )
+    if cache.full:
+        return f"cache {cache.db}", f"{used}, refuses writes", "warn"
+    return f"cache {cache.db}", used, "plain"
 
 
 def figure_lines(view: ClusterView, row: NodeRow, width: int) -> list[Line]:

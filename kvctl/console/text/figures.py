@@ -57,6 +57,17 @@ def age(ms: int) -> str:
     return f"{max(0, ms) / 1000:.1f}s" if ms < 10_000 else span(ms)
 
 
+def round_span(seconds: int) -> str:
+    """Format a length of time without trailing zeros: `90s`, `5m`, `2m30s`, `6h`."""
+    if seconds < 120:
+        return f"{seconds}s"
+    minutes, rest = divmod(seconds, 60)
+    if minutes < 60:
+        return f"{minutes}m{rest:02d}s" if rest else f"{minutes}m"
+    hours, rest = divmod(minutes, 60)
+    return f"{hours}h{rest:02d}m" if rest else f"{hours}h"
+
+
 def trend(view: ClusterView) -> str:
     """Return an arrow that shows whether the number of hints rises or falls."""
     known = [point.hints for point in view.points[-4:] if point.hints is not None]
@@ -65,4 +76,16 @@ def trend(view: ClusterView) -> str:
     return "▲" if known[-1] > known[0] else "▼"
 
 
-__all__ = ["UNKNOWN", "age", "clock", "count", "rate", "share", "size", "span", "took", "trend"]
+__all__ = [
+    "UNKNOWN",
+    "age",
+    "clock",
+    "count",
+    "rate",
+    "round_span",
+    "share",
+    "size",
+    "span",
+    "took",
+    "trend",
+]

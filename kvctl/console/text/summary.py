@@ -117,7 +117,7 @@ def summarise(recording: Recording) -> Summary:
     )
     view = ClusterView()
     windows: dict[tuple[str, int], Window] = {}
-    events: dict[tuple[str, int, int], Event] = {}
+    events: dict[tuple[str, int, int | str], Event] = {}
     for i in range(len(recording)):
         before = view.at_ms or recording.at_ms(0)
         view = advance(view, *recording.read(i))

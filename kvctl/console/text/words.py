@@ -114,6 +114,26 @@ WORDS: Mapping[str, Mapping[str, str]] = {
         "CONNS": "connections that are open now.",
         "NODES": "the nodes that the client is connected to.",
     },
+    "compare": {
+        "▲": "at least four times the lower quartile of its column, and large enough to matter.",
+        "REQ/S": "requests that clients of all protocols sent to this node.",
+        "ERRORS": "error replies to those, of any kind.",
+        "P99": "99 of 100 gets and puts that it coordinated were faster.",
+        "CPU": "the share of one core that the process used.",
+        "CPU WAIT": "the share of the time in which it waited for a processor.",
+        "PAUSED": "the total time in which it did not run.",
+        "SYNC": "the mean time of a commit to its disk. SYNC MAX is the longest.",
+        "RTT": "the mean round trip of a probe. A paused or busy node lengthens it, too.",
+        "OUTLIERS": "round trips that took 100 ms longer than the shortest recent one.",
+        "LOST": "probes that got no answer.",
+        "RESENT": "the share of TCP segments that were sent again: packet loss.",
+        "AVOIDED": "the time in which requests went to other nodes first.",
+    },
+    "evidence": {
+        "shaded": "the time of the incident.",
+        "≤": "the highest value of a line.",
+        "gap": "nothing was measured: the node was down, or did no such work.",
+    },
     "gossip": {
         "reporter": "a node that finds another silent for too long, and says so in its heartbeats.",
         "round": "up to 32 nodes send each other a heartbeat four times a second. Once a second "

@@ -80,13 +80,13 @@ def said(text: str, classes: str = "") -> Static:
     return Static(Content(clean(text)), classes=classes)
 
 
-def fact_table(facts: Mapping[str, str], width: int) -> list[Line]:
+def fact_table(facts: Mapping[str, str], width: int, indent: int = NAME) -> list[Line]:
     """Return names and texts in two columns, for a `TextDialog`."""
     lines: list[Line] = []
     for name, text in facts.items():
         parts = wrap(clean(text), max(20, width)) or [""]
-        lines.append(((f"{name:<{NAME}}", "dim"), parts[0]))
-        lines += [(" " * NAME, part) for part in parts[1:]]
+        lines.append(((f"{name:<{indent}}", "dim"), parts[0]))
+        lines += [(" " * indent, part) for part in parts[1:]]
     return lines
 
 

@@ -111,7 +111,7 @@ class ConsoleLearner:
             return Size(max(COLUMNS, terminal.width // 3), 0)
         if page == "ring" and terminal.width >= 2 * RING_COLUMNS:
             return Size(RING_COLUMNS, 0)
-        rows = FEWER_ROWS if page in ("vnodes", "gossip") else ROWS
+        rows = FEWER_ROWS if page in ("vnodes", "gossip", "compare", "evidence") else ROWS
         return Size(0, max(FOLDED_ROWS, min(rows, terminal.height - PAGE_ROWS_MIN)))
 
 

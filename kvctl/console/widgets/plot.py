@@ -14,6 +14,7 @@ from rich.segment import Segment
 from textual.strip import Strip
 
 from kvctl.console.model.view import Window
+from kvctl.console.text.figures import clock, round_span
 from kvctl.console.widgets.tones import DIM, FAULT, Toned, clean, fit
 
 AXIS = 8
@@ -21,6 +22,8 @@ DOTS = ((0x01, 0x08), (0x02, 0x10), (0x04, 0x20), (0x40, 0x80))
 """The bits of a braille character, by row and column."""
 FAULT_ROWS_MAX = 3
 SHORT_MS = 30_000
+AXIS_STEPS_S = ((18_000, 1_200), (1_500, 120), (270, 30), (55, 10), (0, 1))
+"""Above each length of the axis, the step to which its labels are rounded."""
 BESIDE_MIN = 40
 """The width from which the names stand beside the lines."""
 
@@ -31,6 +34,8 @@ class Series(Struct, frozen=True):
     label: str
     tone: str
     values: tuple[float | None, ...]
+    times: tuple[int, ...] | None = None
+    """None if they are those of the picture."""
 
 
 class Picture(Struct, frozen=True):
@@ -45,6 +50,10 @@ class Picture(Struct, frozen=True):
     log: bool = False
     beside: int = 0
     """The least width for the names beside the lines. Plots with the same width have the same axis."""
+    wall_clock: bool = False
+    """Whether the axis has times of day, because it does not end now."""
+    evidence: bool = False
+    """Whether it shows a finding: the first line is drawn on top, and labels give the peaks."""
 
 
 class Plot(Toned):
@@ -56,7 +65,7 @@ class Plot(Toned):
         """`form` formats the values on the axis. `empty` is shown when there are no values."""
         super().__init__(id=id)
         self._empty = empty
-        self._form = form
+        self.form = form
         self._picture = Picture()
         self._drawn: list[list[Segment]] = []
         self._for = (0, 0)
@@ -70,7 +79,7 @@ class Plot(Toned):
     def named(self) -> str:
         """Return names and newest values if the plot is too narrow to show them beside its lines."""
         return (
-            "" if self.size.width >= BESIDE_MIN else "  ".join(text for text, _ in self._labels())
+            "" if self.size.width >= BESIDE_MIN else "  ".join(text for text, *_ in self._labels())
         )
 
     def render_line(self, y: int) -> Strip:
@@ -91,7 +100,7 @@ class Plot(Toned):
 
     def _draw(self, width: int, height: int) -> Iterator[list[Segment]]:
         picture = self._picture
-        margin = max((len(name) for name, _ in self._labels()), default=0) + 1
+        margin = max((len(name) for name, *_ in self._labels()), default=0) + 1
         margin = max(margin, picture.beside)
         margin = margin if width >= BESIDE_MIN and margin > 1 else 0
         across = width - AXIS - 1 - margin
@@ -103,7 +112,7 @@ class Plot(Toned):
         low, top = self._range()
         grid = [[0] * across for _ in range(rows)]
         tones = [[""] * across for _ in range(rows)]
-        for series in picture.series:
+        for series in reversed(picture.series) if picture.evidence else picture.series:
             self._trace(series, grid, tones, low, top)
         shaded = self._shade(across)
         names = self._names(rows, low, top) if margin else {}
@@ -131,7 +140,7 @@ class Plot(Toned):
         """Return the height of a value, from 0 to 1."""
         if self._picture.log:
             return 0.0 if value <= low else min(1.0, log10(value / low) / log10(top / low))
-        return min(1.0, value / top)
+        return min(1.0, max(0.0, value) / top)
 
     def _x_of(self, at_ms: int, across: int) -> float:
         span = max(1, self._picture.until_ms - self._picture.since_ms)
@@ -151,7 +160,8 @@ class Plot(Toned):
     ) -> None:
         rows, across = len(grid), len(grid[0])
         last: tuple[int, int] | None = None
-        for at_ms, value in zip(self._picture.times, series.values, strict=True):
+        times = self._picture.times if series.times is None else series.times
+        for at_ms, value in zip(times, series.values, strict=True):
             x = int(self._x_of(at_ms, across * 2))
             if value is None or not 0 <= x < across * 2:
                 last = None
@@ -178,23 +188,28 @@ class Plot(Toned):
             min(across, round(self._x_of(until, across))), min(first, across - 1) + 1
         )
 
-    def _labels(self) -> list[tuple[str, float]]:
-        """Return the name and the newest value of each series that has one now."""
-        newest = [(s.label, s.values[-1]) for s in self._picture.series if s.values]
-        return [
-            (f"{name} {self._form(value)}", value) for name, value in newest if value is not None
-        ]
+    def _labels(self) -> list[tuple[str, float, str]]:
+        """Return the text, the value and the tone of each label. A line without that value has none."""
+        labels = []
+        for series in self._picture.series:
+            value = series.values[-1] if series.values else None
+            sign = ""
+            if self._picture.evidence:
+                value = max((each for each in series.values if each is not None), default=None)
+                sign = "≤"
+            if value is not None:
+                labels.append((f"{series.label} {sign}{self.form(value)}", value, series.tone))
+        return labels
 
     def _names(self, rows: int, low: float, top: float) -> dict[int, list[Segment]]:
         """Choose a row for each label: the row of its newest value, or the nearest free one."""
-        tones = {s.label: s.tone for s in self._picture.series}
         found: dict[int, list[Segment]] = {}
-        for text, value in self._labels():
+        for text, value, tone in self._labels():
             wanted = min(rows - 1, int((1 - self._height_of(value, low, top)) * rows))
             free = [y for y in range(rows) if y not in found]
             if free:
                 y = min(free, key=lambda each: (abs(each - wanted), each))
-                found[y] = [Segment(f" {text}", self.tone(tones[text.split(" ")[0]]))]
+                found[y] = [Segment(f" {text}", self.tone(tone))]
         return found
 
     def _axis(self, y: int, rows: int, low: float, top: float) -> list[Segment]:
@@ -202,9 +217,9 @@ class Plot(Toned):
         text = ""
         if share is not None:
             value = low * (top / low) ** share if self._picture.log else top * share
-            text = self._form(value)
+            text = self.form(value)
             rounded = text.isdigit() and int(text) != value and not self._picture.log
-            if 0 < share < 1 and (rounded or text in (self._form(low), self._form(top))):
+            if 0 < share < 1 and (rounded or text in (self.form(low), self.form(top))):
                 text = ""
         return [
             Segment(fit(text, AXIS - 1, right=True) + " ", self.tone(DIM)),
@@ -245,16 +260,25 @@ class Plot(Toned):
             at = last + 1 if right >= size else first - 1 - size
             line[at : at + size] = fit(text, size)
         return [
-            Segment(fit("fault", AXIS - 1, right=True) + "  ", self.tone(DIM)),
+            Segment(
+                fit("" if self._picture.evidence else "fault", AXIS - 1, right=True) + "  ",
+                self.tone(DIM),
+            ),
             Segment("".join(line), self.tone("warn")),
         ]
 
     def _times(self, across: int) -> list[Segment]:
-        seconds = max(1, (self._picture.until_ms - self._picture.since_ms) // 1000)
-        step = 30 if seconds > 270 else 10 if seconds > 55 else 1  # a cell has several seconds
-        seconds = round(seconds / step) * step
-        left, middle = f"-{_ago(seconds)}", f"-{_ago(seconds // 2)}" * (seconds > 1)
-        text = left + middle.rjust(across // 2 - len(left)) + "now".rjust(across - across // 2)
+        since_ms, until_ms = self._picture.since_ms, self._picture.until_ms
+        if self._picture.wall_clock:
+            left, right = clock(since_ms), clock(until_ms, zone=True)
+            middle = clock((since_ms + until_ms) // 2) if across >= 32 else ""
+            text = left + middle.center(across - len(left + right)) + right
+        else:
+            seconds = max(1, (until_ms - since_ms) // 1000)
+            step = next(step for least, step in AXIS_STEPS_S if seconds > least)
+            seconds = round(seconds / step) * step
+            left, middle = f"-{round_span(seconds)}", f"-{round_span(seconds // 2)}" * (seconds > 1)
+            text = left + middle.rjust(across // 2 - len(left)) + "now".rjust(across - across // 2)
         return [
             Segment(" " * AXIS + "└", self.tone(DIM)),
             Segment(fit(text, across), self.tone(DIM)),
@@ -281,17 +305,10 @@ def _between(last: tuple[int, int] | None, here: tuple[int, int]) -> Iterator[tu
 
 def _nice(top: float) -> float:
     """Return the smallest 1, 2 or 5 times a power of ten that is not below `top`."""
-    if top <= 0:
+    if top < 1e-6:
         return 1.0
     power = 10.0 ** int(log10(top) // 1)
     return next(step * power for step in (1, 2, 5, 10) if step * power >= top)
-
-
-def _ago(seconds: int) -> str:
-    if seconds < 120:
-        return f"{seconds}s"
-    minutes, rest = divmod(seconds, 60)
-    return f"{minutes}m{rest:02d}s" if rest else f"{minutes}m"
 
 
 def picture_of(

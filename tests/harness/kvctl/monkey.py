@@ -17,7 +17,9 @@ from textual import events
 from textual.widgets import Input, TextArea
 
 from kvctl.client.items import Sibling
+from kvctl.console import periods
 from kvctl.console.keymap import SCREEN_TABS
+from kvctl.console.screens.evidence import EvidencePage
 from kvctl.console.widgets.dialogs import Confirm, Form
 from kvctl.console.widgets.editor import ValueEditor
 from kvctl.console.widgets.tones import cut_middle
@@ -25,6 +27,7 @@ from kvctl.operate.editing import KINDS, pack_members, without_escapes
 from kvctl.output import show
 from kvnode.protocol.types import pack_meta
 from tests.harness.kvctl.consolefuzz import any_bytes
+from tests.harness.kvctl.histories import HistoryAsker, diagnosed
 from tests.harness.kvctl.pilot import CALM, DRAINING, KILLED, SPLIT, settled, typed, view_of
 
 FIELDS = (b"name", b"role", b"visits", b"[/b]", b"\xff")
@@ -40,6 +43,7 @@ NAMES = {
 PAGES = (
     *(tab.name for tab in SCREEN_TABS),
     *("gossip", "vnodes", "databases", "largest", "node n1", "item none a", "help"),
+    *("compare", "evidence"),
 )
 TEXT = (*'019aefHLnqUxy {}[]"\\é宽', "enter", "tab")
 PASTES = ("line\n" * 60, '{"a": [1, {"b": 2}]}', "宽\t" * 200, "7", "")
@@ -144,6 +148,8 @@ class Monkey:
 
     async def _ask(self, question):
         await asyncio.sleep(self.rng.choice((0, 0, 0, 0.3)))
+        if getattr(question, "func", question).__module__ == periods.__name__:
+            return await HistoryAsker(self.app.view.at_ms).ask(question)  # the views are recorded
         before = self._data()
         try:
             return question(self.kv.database(self.app.state.db))
@@ -223,7 +229,7 @@ class Monkey:
                 self.write_as_another_client(key)
             if hasattr(app.asker, "on_item"):
                 app.asker.on_item(self.kv.fetch(key))
-            app.feed.show(view_of(rng.choice((CALM, SPLIT, KILLED, DRAINING))))
+            app.feed.show(diagnosed(view_of(rng.choice((CALM, SPLIT, KILLED, DRAINING)))))
         elif chance < 0.15:
             await self.pilot.resize_terminal(*rng.choice(SIZES))
         elif chance < 0.22:
@@ -237,7 +243,11 @@ class Monkey:
     async def _visit(self, line, steps):
         while len(self.app.screen_stack) > 1 or isinstance(self.app.focused, Input):
             await self.pilot.press("escape")
-        self.app.command(line)
+        if line == "evidence":
+            diagnosis = diagnosed(self.app.view).diagnosis
+            self.app.push_screen(EvidencePage(self.app, diagnosis, diagnosis.notes[0]))
+        else:
+            self.app.command(line)
         await settled(self.pilot)
         for _ in range(steps):
             await self._step()

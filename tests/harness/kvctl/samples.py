@@ -5,6 +5,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Callable
 
+from kvctl.client.admin.history import ClusterHistory
 from kvctl.client.blocking import Client
 from kvctl.client.errors import Unavailable
 from kvctl.console.model.asker import Answer, Asker
@@ -62,6 +63,9 @@ class Listing:
         rest = keys[bisect_right(keys, scan.after) :]
         rows = tuple(Row(key, self._record(key)) for key in rest[: scan.limit])
         return Scanned(1, rows, rows[-1].key if rows else b"", len(rest) > scan.limit)
+
+    def history(self, *_, **__):
+        return ClusterHistory({})
 
     def _record(self, key):
         values = enumerate(self.pairs[key], 1)

@@ -56,6 +56,8 @@ MISTAKES = [
     ("{first}?", "{frist}?", "line 15, step 2, ask: {frist} is no fact, and no `let` before it"),
     ("A put.", "{first}", "line 6, step 1, say: {first} is no fact, and no `let` before it"),
     ("A put.", "a { b", "line 6, step 1, say: a lone {: write {{"),
+    ("kvctl put k v", "if {exit} == 0 kvctl get k", "write `if CONDITION then kvctl COMMAND`"),
+    ("kvctl put k v", "if {exit} == 0 then kvctl edit k", "cannot run this `kvctl edit`"),
     ("let first", "let exit", "line 12, step 2, setup: `exit` is the name of a fact"),
     ("kvctl put k v", "put k v", "line 11, step 2, setup: `put k v` is no line of a lab"),
     ("put k v", "put k 'v", "line 11, step 2, setup: `put k 'v`: no closing quotation"),
