@@ -84,11 +84,12 @@ def diagnosed(cluster: LabCluster) -> str:
 def injected(cluster: LabCluster) -> dict[str, str]:
     """The letters of the node and of its fault."""
     listed = cluster.run(["events", "--kind", "fault,operator", "-o", "jsonl"]).out
-    event = json.loads(listed.splitlines()[0])
-    number = re.findall(r"\bn(\d)\b", f"{event['text']} {event['node']}")[0]
     kinds = {"slow-disk": "a", "delay": "b", "pause": "c"}
-    (fault,) = (letter for kind, letter in kinds.items() if kind in event["text"])
-    return {"N": "abc"[int(number) - 1], "F": fault}
+    for event in map(json.loads, listed.splitlines()):
+        if kind := re.search("|".join(kinds), event["text"]):
+            number = re.findall(r"\bn(\d)\b", f"{event['text']} {event['node']}")[0]
+            return {"N": "abc"[int(number) - 1], "F": kinds[kind[0]]}
+    raise AssertionError(listed)
 
 
 @pytest.mark.slow
