@@ -1,5 +1,7 @@
 """Celery and ioredis outlive a restart of the whole cluster, whose nodes come back one by one."""
 
+from contextlib import suppress
+
 import redis
 
 from tests.conftest import eventually
@@ -18,7 +20,13 @@ def test_a_worker_and_subscribers_go_on_after_a_restart_of_all_nodes(nodes, tmp_
             publisher.publish("news", number + 1)
         return {number, number + 1, number + 2} <= set(application.done)
 
+    def takes_writes():
+        with redis.from_url(url) as client, suppress(redis.BusyLoadingError):
+            return client.set("probe", 1)
+        return False
+
     def all_work(number):
+        assert eventually(takes_writes, WITHIN_S)  # `celery call` retries for less than a second
         application.run(f"python -m celery -A celery_app call note --args=[{number}]")
         assert eventually(lambda: heard(number), WITHIN_S), application.output
 
