@@ -217,7 +217,7 @@ class Console(App[None]):
             self._keys |= own
         except Invalid as error:
             self.say(error.message, "bad")
-        self.feed.start(self._take)
+        self.feed.start(self.take_view)
         if self.first_screen:
             self.call_later(self.action_go, self.first_screen)
         self.set_interval(TICK_S, self._tick)
@@ -265,7 +265,7 @@ class Console(App[None]):
         with contextlib.suppress(RuntimeError):  # the loop has closed in the meantime
             self._own_loop.call_soon_threadsafe(partial(self.exit, return_code=code))
 
-    def _take(self, view: ClusterView) -> None:
+    def take_view(self, view: ClusterView) -> None:
         """Receive a view in the thread of the feed."""
         self.post_message(NewView(view))
 

@@ -91,8 +91,8 @@ class LabConsole(Console):
         self.teacher = threading.Thread(target=self._teach, name="lesson", daemon=True)
         self._seen = LessonState()
 
-    def _take(self, view: ClusterView) -> None:
-        super()._take(concealed(view) if self.learner.progress.conceal else view)
+    def take_view(self, view: ClusterView) -> None:
+        super().take_view(concealed(view) if self.learner.progress.conceal else view)
 
     def _teach(self) -> None:
         try:

@@ -17,7 +17,7 @@ from kvctl.client.blocking import Client
 from kvctl.client.errors import KvError
 from kvctl.facts.diagnosis.causes import Diagnosis, notes, unseen
 from kvctl.facts.diagnosis.summaries import suspects, with_details
-from kvctl.output import show, tally, utc
+from kvctl.output import show, suggest, tally, utc
 from kvnode import config
 
 TIMEOUT_S = 4.0
@@ -85,4 +85,5 @@ def _fetch_details(
     if len(periods) <= most:
         return history, []
     more = f"the details of {tally(len(periods) - most, 'more period')} with unusual figures"
-    return history, [f"{more}; for the next one: kvctl diagnose --until {utc(periods[most][1])}"]
+    command = suggest("kvctl diagnose --until {}", utc(periods[most][1]))
+    return history, [f"{more}; for the next one: {command}"]
