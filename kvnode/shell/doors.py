@@ -179,6 +179,7 @@ class Doors:
     def totals(self) -> dict[str, int]:
         """What Redis clients have done since the boot, by the names of INFO."""
         door = next(door for door in self._doors.values() if door.protocol == "redis")
+        self.collect()
         return {
             "total_connections_received": door.accepted,
             "total_commands_processed": door.commands,
@@ -209,6 +210,7 @@ class Doors:
     def _collect(self, guest: Guest) -> None:
         for name, count in guest.usage.commands.items():
             guest.door.counts.by_name[name] += count
+        guest.door.sent_bytes += guest.usage.reply_bytes
         guest.usage.move_to(self.usage_of(guest))
 
     def views(self) -> tuple[DoorView, ...]:
@@ -545,7 +547,6 @@ class Doors:
             except OSError:
                 sent = 0  # `_flush` meets the error again, and acts on it
             guest.usage.reply_bytes += sent
-            guest.door.sent_bytes += sent
             guest.moved_at = now
             if sent < len(reply) or guest.backlog or guest.closes or guest.events != IN:
                 self._send(guest, reply[sent:], now)
@@ -571,7 +572,6 @@ class Doors:
         try:
             while guest.out and (sent := guest.socket.send(guest.out)):
                 del guest.out[:sent]
-                guest.door.sent_bytes += sent
                 guest.usage.reply_bytes += sent
                 guest.moved_at = now
                 if guest.out or guest.queue is None:

@@ -208,8 +208,9 @@ class RedisConnection(Connection):
             and (keys := self._requests.keys_of_gets(data))
         ):
             self.lone = keys, PACKERS[self.version]
-            self.counts["get"] += len(keys)
-            self.port.total += len(keys)
+            count = len(keys)
+            self.counts["get"] += count
+            self.port.total += count
             self.command = "get"
             return
         commands = self._parse(data)
