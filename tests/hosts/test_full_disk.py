@@ -133,7 +133,7 @@ def test_keys_fill_the_disks_and_deletes_free_them_without_a_restart(
         rules = kvctl("check", "--connect", cluster.endpoints, "-o", "json").json["rules"]
         return next(rule for rule in rules if rule["rule"] == "disk")
 
-    assert disk_rule()["state"] == "WARN" and "below 10.5 MB it takes no" in disk_rule()["detail"]
+    assert disk_rule()["state"] == "WARN" and "below 10.5 MB it refuses" in disk_rule()["detail"]
 
     errors = store.fill()
 
