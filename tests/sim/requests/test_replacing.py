@@ -232,8 +232,9 @@ def test_an_attempt_that_outlasts_a_conversion_spares_the_strong_value(value, fo
     world.run(30)
     node = min(set(world.names) - set(owners)) if forwarded else owners[1]
     hedge = {"retry": True, "hedge_at": world.wall_ms + 100} if is_hedge else {}
-    assert send(world, node, put, **hedge).result.message == LATE_FOR_STRONG
+    late = send(world, node, put, **hedge)
     assert shown(world, mode="strong") == [b"later"]
+    assert late.result.message == LATE_FOR_STRONG
 
 
 @pytest.mark.parametrize("forwarded", [False, True])
