@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from functools import partial
 
 from kvctl.facts.damage import key_name
@@ -33,7 +33,7 @@ CONFLICTS_MIN = 100
 
 BACKGROUND_MS_PER_S = 150
 CALM_WORK_SHARE = 0.25
-"""Times with more of the same work than this do not show how a node answers without it."""
+"""Times with more of the work than this do not show how a node answers without it."""
 SLOWDOWN_FACTOR = 2
 SLOWDOWN_MS = 5
 COMPARED_REQUESTS_MIN = 30
@@ -158,9 +158,11 @@ def _slowdown(timeline: Timeline, episode: Episode) -> Incident | None:
     samples = episode.samples
     rate = per_second(samples, lambda sample: sample.requests)
     # Work that has lasted all the time can be compared with the other nodes only.
-    calm = _without_work(timeline.around(episode, episode.nodes), samples)
-    calm = calm or _without_work(timeline.during(episode, timeline.others(episode.nodes)), samples)
+    calm = _without_work(timeline.around(episode, episode.nodes), rate)
+    calm = calm or _without_work(timeline.during(episode, timeline.others(episode.nodes)), rate)
     if min(_timed_requests(samples), _timed_requests(calm)) < COMPARED_REQUESTS_MIN:
+        return None
+    if per_second(calm, _background_ms) > CALM_WORK_SHARE * per_second(samples, _background_ms):
         return None
     slow_ms = typical(filter(None, map(_p90_ms, samples)))
     usual_ms = typical(filter(None, map(_p90_ms, calm)))
@@ -187,14 +189,12 @@ def _slowdown(timeline: Timeline, episode: Episode) -> Incident | None:
     )
 
 
-def _without_work(samples: list[NodeSample], slow: Sequence[NodeSample]) -> list[NodeSample]:
-    """Those with far less background work than the slow ones, and a similar load. Slowed clients send less."""
-    rate = per_second(slow, lambda sample: sample.requests)
-    most = min(BACKGROUND_MS_PER_S, CALM_WORK_SHARE * per_second(slow, _background_ms))
+def _without_work(samples: list[NodeSample], rate: float) -> list[NodeSample]:
+    """Those with little background work and a similar load. Slowed clients send less."""
     return [
         sample
         for sample in samples
-        if _background_ms(sample) < most * sample.seconds
+        if _background_ms(sample) < BACKGROUND_MS_PER_S * sample.seconds
         if rate / 2 <= sample.requests / sample.seconds <= rate * 10
     ]
 

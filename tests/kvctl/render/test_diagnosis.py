@@ -248,3 +248,14 @@ def test_the_manual_lists_the_rules_in_their_order():
     assert re.findall(r"(?m)^\| `(.+?)`", table) == names
     for place, rule in enumerate(RULES):
         assert set(rule.explained_by) <= set(names[:place])
+
+
+def test_steady_background_work_is_not_blamed_for_a_slow_moment():
+    slow = range(120, 130)
+    steady = history(
+        range(600),
+        busy_ms=400,
+        background_ms=lambda second: {"cleanup": 340 if second in slow else 220},
+        latency=lambda second: {50 if second in slow else 36: 100},
+    )
+    assert not notes(steady)
