@@ -7,6 +7,7 @@ Never: sends anything.
     an eventual key     carry it on, and follow that mode            `state/modes.py`
     locked              carry it on, and wait                        `intents.py`
     condition fails     carry it on, and refuse                      `rules.py`
+    made in eventual    the outcome is unknown                       `state/modes.py`
     late, and no mode   refuse, so that its sender names the mode
     changes nothing     carry it on, and answer
     otherwise           the next version, with this write's id       `effect.py`
@@ -33,7 +34,7 @@ from kvnode.core.registers.rules import names_one_version, strong_condition_prob
 from kvnode.core.registers.safety import assert_decided_once
 from kvnode.core.state.floors import reaped_until
 from kvnode.core.state.local import Local
-from kvnode.core.state.modes import is_eventual
+from kvnode.core.state.modes import is_eventual, was_made_in_eventual
 from kvnode.protocol.messages import Error, Put
 from kvnode.protocol.redis.kinds import COLLECTIONS
 from kvnode.protocol.redis.pages import plain_bytes_max
@@ -75,15 +76,19 @@ def proposal_for(local: Local, one: Round, current: Record) -> Record | Refusal:
     if ask.condition and (problem := strong_condition_problem(ask, current)):
         one.outcome = ConditionFailed(problem, final=bool(current) and names_one_version(ask))
         return current or Refusal(Error.CONFLICT, problem)
-    if ask.hedge_at and ask.follow and _may_be_made_in_eventual(local, ask):
-        return Refusal(Error.REFUSED, LATE_FOR_STRONG)
+    if ask.author and ask.follow:
+        if local.outbox.any_records and was_made_in_eventual(local, ask):
+            text = "another attempt may have made this write before the key became strong"
+            return Refusal(Error.INDETERMINATE, text)
+        if ask.hedge_at and _may_be_made_in_eventual(local, ask):
+            return Refusal(Error.REFUSED, LATE_FOR_STRONG)
     return _next(local, one, ask, current, writes)
 
 
 def _may_be_made_in_eventual(local: Local, ask: Put) -> bool:
     """Whether another attempt at a write without a mode may be over, and has left no id in the register."""
     late = ask.retry or ask.hedge_at < local.steady
-    return late and ask.author != 0 and not ask.function and not local.caches.has(ask.key)
+    return late and not ask.function and not local.caches.has(ask.key)
 
 
 def meets_eventual_key(one: Round, current: Record) -> bool:

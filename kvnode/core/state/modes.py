@@ -18,6 +18,8 @@ from kvnode.core.state.local import Local
 from kvnode.core.values.consensus import decode_register
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import live
+from kvnode.protocol.context import join
+from kvnode.protocol.requests import Put
 from kvnode.protocol.types import TIME_MAX, Record, Time, decode_record, missed_deletes
 
 
@@ -64,6 +66,23 @@ def strong_here(local: Local, key: bytes) -> bool:
 def eventual_here(local: Local, key: bytes) -> bool:
     """Whether a key has mode `eventual` by this node's disk."""
     return newest_version(local, key) > 0 and not strong_here(local, key)
+
+
+def was_made_in_eventual(local: Local, put: Put) -> bool:
+    """Whether a named write is in the history of versions that were converted or deleted.
+
+    The tombstone with which an attempt takes its version back has neither a name nor `meta`, and
+    does not count. A damaged record may have any write that was attempted before.
+    """
+    try:
+        held = local.outbox.read(put.key)
+    except Unreadable:
+        return put.retry
+    if held is None:
+        return False
+    record = tuple(v for v in held.record() if v.value is not None or v.author or v.meta)
+    ended = any(version.value is None for version in record)
+    return ended and join(record).get(put.author, 0) >= put.number
 
 
 def has_stray(local: Local, key: bytes) -> bool:

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.scenarios.sessions import SimSessions
+from kvctl.scenarios.tools import SimTools
 from kvnode import config
 from kvnode.protocol.authors import TO_BE_NAMED
 from kvnode.protocol.messages import Error, Get, Put
@@ -234,7 +235,10 @@ def test_an_attempt_that_outlasts_a_conversion_spares_the_strong_value(value, fo
     hedge = {"retry": True, "hedge_at": world.wall_ms + 100} if is_hedge else {}
     late = send(world, node, put, **hedge)
     assert shown(world, mode="strong") == [b"later"]
-    assert late.result.message == LATE_FOR_STRONG
+    if value is None:  # its own tombstone tells of it
+        assert late.result.error == Error.INDETERMINATE
+    else:
+        assert late.result.message == LATE_FOR_STRONG
 
 
 @pytest.mark.parametrize("forwarded", [False, True])
@@ -251,3 +255,43 @@ def test_a_hedged_put_without_a_mode_reaches_a_strong_key(forwarded):
         call = world.wait(sessions.call(b"client", "", replace(put, author=TO_BE_NAMED)))
     assert call.written.register and world.now_ms - began < 300
     assert shown(world, mode="strong") == [b"new"]
+
+
+def convert(world, requests):
+    """Make the first requests of a conversion. The fifth copies the value, and the sixth deletes the versions."""
+    steps, call = SimTools().convert(world, 0, KEY, None), None
+    sessions = SimSessions(world)
+    for _ in range(requests):
+        call = world.wait(sessions.call(b"converter", "", steps.send(call)))
+
+
+@pytest.mark.parametrize("between", ["copy", "conversion", "delete"])
+@pytest.mark.parametrize("forwarded", [False, True])
+@pytest.mark.parametrize("client_hedges", [False, True])
+def test_a_write_that_was_seen_in_mode_eventual_is_not_made_again_in_mode_strong(
+    between, forwarded, client_hedges
+):
+    world = started(nodes=5)
+    owners = world.owners(KEY)
+    put = replace(named(world, b"first"), follow=True)
+    if not client_hedges:
+        put = replace(put, hedge_at=0)
+    world.run(700)
+    assert send(world, owners[0], put, retry=True).written
+    if between == "delete":
+        assert send(world, owners[0], named(world, None, "y")).written
+    else:
+        convert(world, 5 if between == "copy" else 6)
+    assert send(world, owners[0], named(world, b"later", "y", STRONG)).written
+    world.run(30)
+    node = min(set(world.names) - set(owners)) if forwarded else owners[1]
+    failed = send(world, node, put).result
+    assert shown(world, mode="strong") == [b"later"]
+    assert failed.error == Error.INDETERMINATE and "before the key became strong" in failed.message
+
+
+def test_a_retry_of_a_client_that_does_not_hedge_reaches_a_converted_key(world):
+    assert send(world, "n1", named(world, b"first")).written
+    convert(world, 6)
+    assert send(world, "n2", named(world, b"next"), follow=True, retry=True, hedge_at=0).written
+    assert shown(world, mode="strong") == [b"next"]
