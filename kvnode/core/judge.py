@@ -93,7 +93,8 @@ class Judge:
         """Refuse ballots from the far future. Each would have to be outbid by a later one, up to the
         end of the clock.
         """
-        if max(ballots).time <= self._local.clock.latest:
+        highest = max(ballots) if len(ballots) > 1 else ballots[0]
+        if highest.time <= self._local.clock.latest:
             return ""
         return (
             f"a ballot is dated more than {config.TIME_AHEAD_MAX_MS // 31_536_000_000} years ahead"

@@ -53,8 +53,9 @@ class PrepareRegisters(Wire, frozen=True, tag=140):
     """When each request began. The receiver's own later requests let its round go first."""
 
     def validate(self, sender: NodeId, checks: Checks) -> str:
-        columns = self.epochs, self.accepted, self.ranks
-        return _unfit_columns(self.keys, *columns) or checks.dated(self.ballot)
+        if len(self.ranks) != len(self.keys):
+            return "not every key has one rank"
+        return _unfit_columns(self.keys, self.epochs, self.accepted) or checks.dated(self.ballot)
 
 
 class AcceptRegisters(Wire, frozen=True, tag=141):
@@ -222,9 +223,9 @@ class RegisterReapAnswer(Wire, frozen=True, tag=76):
     same: bool
 
 
-def _unfit_columns(keys: list[bytes], *columns: Sized) -> str:
+def _unfit_columns(keys: list[bytes], epochs: Sized, values: Sized) -> str:
     """Why these are not the columns of one batch."""
-    fit = keys and {len(set(keys)), *map(len, columns)} == {len(keys)}
+    fit = 0 < len(keys) == len(set(keys)) == len(epochs) == len(values)
     return "" if fit else "not every key is there once, and in every column"
 
 

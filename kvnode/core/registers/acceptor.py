@@ -105,12 +105,12 @@ class Acceptor:
                 granted[key] = own
         if sender != local.me:
             self._prepares.on_prepare(sender, keys, request.ranks)
-        if sender != local.me and len(values) < len(keys):
+        if sender != local.me and len(values) < len(keys) and min(kept) < VALUED:
             vacant = [key for key, register in zip(keys, kept, strict=True) if register < VALUED]
             self._prepares.close(sender, vacant)  # without a value no Accept need follow
         durable = not granted or local.promises.keep(granted, request.ballot, local.confirmed_wall)
         changed = self._outbox.changes_registers(keys)
-        listed = list(votes.values())
+        listed = list(votes.values()) if votes else []
         if changed or (granted and not local.promises.is_durable(request.ballot)):
             self._outbox.note_unsynced(sender, listed)
         return Votes(request.rid, listed, values or None), durable and not changed
@@ -179,7 +179,7 @@ class Acceptor:
             self._outbox.when_durable(self._wake_all, awaited)
         elif awaited:
             self._wake_all(awaited)
-        listed = list(votes.values())
+        listed = list(votes.values()) if votes else []
         if accepted:
             self._outbox.note_unsynced(sender, listed)
         return listed

@@ -225,11 +225,11 @@ class RoundBatches:
         rows_of: dict[NodeId, list[Row]] = defaultdict(list)
         for one, payload in zip(rounds, payloads, strict=True):
             one.phase = batch.phase
-            one.poll = routes.poll(one.partition).anew()
+            one.poll = poll = routes.poll(one.partition).anew()
             one.asked = batch.asked
             one.again_at = 0
             row = one.ask.key, routes.since[one.partition], one.accepted, payload
-            for owner in one.poll.members:
+            for owner in poll.members:
                 rows_of[owner].append(row)
         if batch.kind is ProposeRegisters:
             batch.unconfirmed = {row[0]: row for row in rows_of.pop(local.me, ())}
@@ -246,7 +246,7 @@ class RoundBatches:
         self, batch: RoundBatch, kind: type[Request], owner: NodeId, rows: list[Row]
     ) -> Request:
         local = self._local
-        keys, epochs, bases, payloads = map(list, zip(*rows, strict=True))
+        keys, epochs, bases, payloads = map(list, zip(*rows))  # noqa: B905 -- rows are alike
         deadline = local.until(owner, batch.deadline - local.now)
         head = batch.rid, max(epochs), deadline, keys, epochs
         if kind is PrepareRegisters:

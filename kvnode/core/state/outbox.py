@@ -225,8 +225,9 @@ class Outbox:
         """The `register` of each key; None for one that is damaged or a hole."""
         found = self._store.registers_of(keys)
         for _, _, registers in self._committing:
-            found = list(map(registers.get, keys, found))
-        if self._aside is not None:
+            if not registers.keys().isdisjoint(keys):
+                found = list(map(registers.get, keys, found))
+        if self._aside is not None and not self._aside.registers.keys().isdisjoint(keys):
             found = list(map(self._aside.registers.get, keys, found))
         # No other register begins with as high a byte as a hole.
         if (not all(found) and None in found) or (found and max(found) >= HOLE):  # type: ignore[operator, type-var]

@@ -204,10 +204,10 @@ class HashTree:
             at = (leaf & 63) * 2
             page[at] ^= first
             page[at + 1] ^= second
-            firsts[slot] ^= first
+            firsts[slot] = word = firsts[slot] ^ first
             seconds[slot] ^= second
             written[slot] = now
-            if not firsts[slot] and page.tobytes() == _EMPTY:
+            if not word and page.tobytes() == _EMPTY:
                 del pages[slot]
 
     def begin_with(self, saved: Mapping[int, bytes]) -> None:

@@ -432,12 +432,12 @@ class Desk:
     ) -> m.Put:
         if content is None:
             return m.Put(
-                rid=rid,
-                key=run.key,
-                value=None,
-                w=DEFAULT,
-                mode=STRONG,
-                timeout_ms=config.FRONT_TIMEOUT_MS,
+                rid,
+                run.key,
+                None,
+                DEFAULT,
+                STRONG,
+                config.FRONT_TIMEOUT_MS,
                 function=run.function,
                 args=tuple(run.args),
                 story=self._remembers,

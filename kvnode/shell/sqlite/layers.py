@@ -566,8 +566,10 @@ class Layers:
         if all(olds):
             return olds
         replaced, fresh = memtable.replaced_registers, memtable.register_order.fresh
-        for place in [place for place, old in enumerate(olds) if old is None]:
-            key, leaf, old = keys[place], leaves[place], None
+        for place, old in enumerate(olds):
+            if old is not None:
+                continue
+            key, leaf = keys[place], leaves[place]
             if frozen is not EMPTY:
                 if leaf // SLOT_LEAVES not in frozen.pages:  # as in `apply`
                     frozen.pages[leaf // SLOT_LEAVES] = self.tree.page(leaf // SLOT_LEAVES)
