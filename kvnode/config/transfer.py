@@ -86,6 +86,6 @@ that was given up."""
 REFILL_TRIES = 6
 """How often its owners are asked for the files of a partition before exchanges refill it alone."""
 
-SPEED_STEPS, SPEED_SAMPLES, SPEED_SAMPLE_S = 3_000, 16, 1.0
+SPEED_STEPS, SPEED_SAMPLES, SPEED_SAMPLE_S = 3_000, 16, 5.0
 """Steps of the loop that measures a node's processor, in under a millisecond; the samples in its mean; and
 the least time between two. Only a start and reports take samples."""

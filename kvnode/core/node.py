@@ -601,6 +601,10 @@ class Node:
         """What this node tells about itself."""
         return self._observer.report()
 
+    def totals(self) -> m.NodeReport:
+        """The part of its report that the history samples."""
+        return self._observer.totals()
+
     def check_invariants(self) -> None:
         """What must hold between turns, of every mechanism. Raises AssertionError.
 
@@ -674,7 +678,7 @@ class Node:
         )
         return msgspec.structs.replace(
             report,
-            counters=dict(sorted((report.counters | self._notifications.counts()).items())),
+            counters=report.counters | self._notifications.counts(),
             incarnation=self.membership.incarnation,
             disk_id=self._local.disk_id,
             peers=self.membership.views(),

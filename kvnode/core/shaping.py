@@ -123,7 +123,6 @@ class Shaping:
             sending=transfers.source.is_sending,
         )
 
-    @property
     def neighbours(self) -> int:
         """A number that changes when the shell must dial other nodes."""
         return self._local.routes.epoch + self.outsiders.version

@@ -9,6 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from itertools import accumulate
+from operator import sub
 
 SUB_BITS = 6
 SUB = 1 << SUB_BITS
@@ -55,7 +56,8 @@ class Histogram:
         they are short.
         """
         counts, step = self._counts, SUB // COARSE
-        found = [sum(counts[i : i + step]) for i in range(0, BUCKETS, step)] if self.total else []
+        end = min(BUCKETS, max(1, self.max_us.bit_length() - SUB_BITS + 1) * SUB)
+        found = [sum(counts[i : i + step]) for i in range(0, end, step)] if self.total else []
         while found and not found[-1]:
             found.pop()
         return tuple(found)
@@ -80,7 +82,7 @@ class Histogram:
         """The values that were recorded after `earlier` was copied from this histogram."""
         found = Histogram()
         if self.total != earlier.total:
-            found._counts = [a - b for a, b in zip(self._counts, earlier._counts, strict=True)]
+            found._counts = list(map(sub, self._counts, earlier._counts))
         found.total = self.total - earlier.total
         assert found.total >= 0, "a copy has counted no more than what it was copied from"
         # Which of the new values was the largest is not known. None is above `max_us`.
@@ -102,15 +104,10 @@ class Histogram:
         if not self.total:
             return [None for _ in percents]
         found: list[float | None] = []
-        counts = enumerate(self._counts)
-        seen = 0
-        upper = 0
+        seen = list(accumulate(self._counts))
         for percent in percents:
             rank = max(1, -(-self.total * percent // 100))
-            while seen < rank:
-                index, count = next(counts)
-                seen += count
-                upper = _upper_us(index)
+            upper = _upper_us(bisect_left(seen, rank))
             found.append(min(upper, self.max_us) / 1000)
         return found
 

@@ -209,8 +209,9 @@ class Loop:
                 self._turn_away(sender, messages)
             else:
                 yield sender, messages
-        for client, messages in transport.sharing.take_refused():
-            self._turn_away(client, messages)
+        if transport.sharing.refused:
+            for client, messages in transport.sharing.take_refused():
+                self._turn_away(client, messages)
         if transport.drained:
             self._local.waiting_since = 0
         elif not self._local.waiting_since:
@@ -229,12 +230,12 @@ class Loop:
             self._destructive.on_turn(turn)
         if turn.control and self.recorder is not None:
             self.recorder.links.add_probes(turn.control)
-        if self._transport.unread.timed:
+        if self._transport.unread.behind:
             self._tell_of_cut(self._transport.unread.watch(self._local.now), config.UNREAD_MS_MAX)
         if self._sockets.security is not None:
             self._sockets.security.on_turn(self._local.now, self._doors, self._local.event)
         if self._doors is not None:
-            self._doors.on_turn(self._local.now, self._local.cluster_wall)
+            self._doors.on_turn(self._local.now, self._local.clock.wall + self._local.median_ahead)
             while self._doors.bugs:
                 why = self._bugs.write(self._doors.bugs.pop())
                 self._local.event(
@@ -256,8 +257,8 @@ class Loop:
         if protocol != self._local.protocol:
             self._local.protocol = protocol
             self._local.event("protocol", f"this node speaks member protocol {protocol} now")
-        if node.shaping.neighbours != self._neighbours:
-            self._neighbours = node.shaping.neighbours
+        if node.shaping.neighbours() != self._neighbours:
+            self._neighbours = node.shaping.neighbours()
             for peer in self._sockets.join_ring(node.ring, node.shaping.outsiders.members()):
                 self._local.event("address", f"cannot connect to {peer}: its address is invalid")
 

@@ -72,7 +72,7 @@ class Sharing:
         """How many requests make a turn now. There are few in the first one, and while answers are
         long."""
         self._size = 0
-        self._refused: list[Received] = []
+        self.refused: list[Received] = []
         self._due = False
         """Whether a request waits for its turn, and not only for its client to read."""
 
@@ -83,7 +83,7 @@ class Sharing:
 
     def take_refused(self) -> list[Received]:
         """The requests that could not be answered in time. Each is handed out once."""
-        refused, self._refused = self._refused, []
+        refused, self.refused = self.refused, []
         return refused
 
     def keep(self, client: bytes, frame: bytes, now: Millis, user: str = "") -> None:
@@ -93,7 +93,7 @@ class Sharing:
             self.queues
         ):
             received = self._decode(client, frame, user)
-            self._refused += [received] if received is not None else []
+            self.refused += [received] if received is not None else []
             return
         queue.frames.append((now, frame, user))
         queue.size += len(frame)
@@ -150,7 +150,7 @@ class Sharing:
         self._begin(client, queue)
         late = now - queue.came > config.WAITING_MS
         count = min(count * config.REFUSALS if late else count, len(queue.messages))
-        (self._refused if late else chosen).append(
+        (self.refused if late else chosen).append(
             (client, [queue.messages.popleft() for _ in range(count)])
         )
         if queue.messages or queue.frames:

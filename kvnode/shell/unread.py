@@ -227,7 +227,7 @@ class Unread:
         self.lines: dict[bytes, Line] = {}
         """Every connection from which something came."""
         self._by_fd: dict[int, bytes] = {}
-        self._behind: dict[bytes, Line] = {}
+        self.behind: dict[bytes, Line] = {}
         """Connections with much unread at the last look. Empty in good times."""
         self._look_at: Millis = 0
         self.slow: frozenset[bytes] = frozenset()
@@ -246,9 +246,9 @@ class Unread:
     def look(self, connection: bytes, line: Line, now: Millis) -> bool:
         """Look whether the bytes sent to a client arrive. False if its connection is gone."""
         there = line.look(now)
-        if there and line.unread > config.UNREAD_LOOK_BYTES and connection not in self._behind:
+        if there and line.unread > config.UNREAD_LOOK_BYTES and connection not in self.behind:
             line.moved_at = now
-            self._behind[connection] = line
+            self.behind[connection] = line
         return there
 
     def left_by(self, connection: bytes, now: Millis) -> int | None:
@@ -266,7 +266,7 @@ class Unread:
     @property
     def timed(self) -> bool:
         """Whether `watch` must be called."""
-        return bool(self._behind)
+        return bool(self.behind)
 
     def watch(self, now: Millis) -> int:
         """Look at the connections that do not keep up. Returns how many were disconnected."""
@@ -274,18 +274,18 @@ class Unread:
             return 0
         self._look_at = now + config.UNREAD_LOOK_MS
         over: list[Line] = []
-        for connection, line in list(self._behind.items()):
+        for connection, line in list(self.behind.items()):
             there = line.look(now)
             still = now - line.moved_at
             if there and (still > config.UNREAD_MS_MAX or (line.ignored and not still)):
                 over.append(line)
             elif there and line.unread > config.UNREAD_LOOK_BYTES:
                 continue
-            del self._behind[connection]
-        free = config.UNREAD_BYTES_MAX - sum(line.unread for line in self._behind.values())
-        self.slow = frozenset(c for c, line in self._behind.items() if line.unread > free)
+            del self.behind[connection]
+        free = config.UNREAD_BYTES_MAX - sum(line.unread for line in self.behind.values())
+        self.slow = frozenset(c for c, line in self.behind.items() if line.unread > free)
         self.deaf = frozenset(
-            c for c in self.slow if now - self._behind[c].moved_at >= 2 * config.UNREAD_LOOK_MS
+            c for c in self.slow if now - self.behind[c].moved_at >= 2 * config.UNREAD_LOOK_MS
         )
         for line in over:
             line.cut()

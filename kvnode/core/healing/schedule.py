@@ -248,8 +248,11 @@ class Schedule:
     def view(self) -> RepairView:
         """How repair stands, for a report."""
         peers = self._local.routes.peers
-        pairs = [(Partition(p), peer) for p, others in enumerate(peers) for peer in others or ()]
-        oldest = min((self._exchanges.finished.get(pair, 0) for pair in pairs), default=0)
+        pairs = ((Partition(p), peer) for p, others in enumerate(peers) for peer in others or ())
+        try:
+            oldest = min(map(self._exchanges.finished.__getitem__, pairs), default=0)
+        except KeyError:  # a pair was never compared
+            oldest = 0
         active = self._exchanges.views()
         waiting = len(self._queue)
         view = self._exchanges.totals.view(

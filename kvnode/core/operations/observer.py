@@ -158,10 +158,22 @@ class Observer:
     def report(self, *, roots: bool = False) -> NodeReport:
         """This node's own report."""
         local = self._local
+        report = self.totals(roots=roots)
         p50, p99 = local.latency.since(self._counted[0]).percentiles_ms((50, 99))
+        counters = report.counters | {"leaves_used": local.store.tree.leaves_used()}
+        return msgspec.structs.replace(
+            report,
+            p50_ms=p50,
+            p99_ms=p99,
+            turns=local.turns.since(self._turns[0]).coarse(),
+            counters=dict(sorted(counters.items())),
+        )
+
+    def totals(self, *, roots: bool = False) -> NodeReport:
+        """The report without its recent percentiles and its estimate of leaves, which cost most."""
+        local = self._local
         vitals = self._vitals()
         derived = local.requests.counters()
-        derived["leaves_used"] = local.store.tree.leaves_used()
         derived["serving_clients"] = int(local.budget.serving)
         derived["background_percent"] = local.budget.minimum_percent
         report = msgspec.structs.replace(
@@ -172,12 +184,9 @@ class Observer:
             protocol=local.protocol,
             uptime_ms=int(local.now - local.started),
             wall_ms=local.wall,
-            p50_ms=p50,
-            p99_ms=p99,
             avoided=tuple(sorted(local.peers.avoided)),
-            turns=local.turns.since(self._turns[0]).coarse(),
             took=local.latency.coarse(),
-            counters=dict(sorted((vitals.counters | local.counters | derived).items())),
+            counters=vitals.counters | local.counters | derived,
         )
         return self._conclude(report, roots=roots)
 

@@ -296,8 +296,8 @@ class HashTree:
 
     def leaves_used(self) -> int:
         """About how many leaves hold anything, by a sample of the slots."""
-        pages = (self._pages.get(slot) for slot in range(0, SLOTS, SAMPLE_STEP))
-        return SAMPLE_STEP * sum(len(page) - page.count(0) for page in pages if page) // 2
+        pages = filter(None, map(self._pages.get, range(0, SLOTS, SAMPLE_STEP)))
+        return SAMPLE_STEP * sum([len(page) // 2 - page[::2].count(0) for page in pages])
 
     # ---- keeping ---------------------------------------------------------------------------
 

@@ -327,7 +327,10 @@ class Directory:
     def disk_bytes(self) -> int:
         """The size of all its files but the reserve."""
         total = 0
-        for file in (*self.path.iterdir(), *self.table.glob("*")):
+        files = list(os.scandir(self.path))
+        with contextlib.suppress(OSError):  # only the table of RocksDB is a directory
+            files += os.scandir(self.table)
+        for file in files:
             with contextlib.suppress(FileNotFoundError):
                 total += file.stat().st_size if file.name != RESERVE else 0
         return total

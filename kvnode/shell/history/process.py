@@ -16,6 +16,7 @@ import time
 from bisect import bisect_left
 from collections import deque
 from contextlib import suppress
+from operator import attrgetter
 from typing import NamedTuple
 
 from kvnode import config
@@ -110,16 +111,20 @@ class ProcessMeter:
     def loop_times(self, began: Millis, ended: Millis) -> tuple[float, float]:
         """About how long the loop ran in this time, and how long it waited for a processor."""
         with self._lock:
-            first = self._reading_at(began)
-            last = self._reading_at(ended)
-        return last.loop_ms - first.loop_ms, last.loop_wait_ms - first.loop_wait_ms
+            ran_before, waited_before = self._loop_times_at(began)
+            ran, waited = self._loop_times_at(ended)
+        return ran - ran_before, waited - waited_before
 
-    def _reading_at(self, moment: Millis) -> CpuReading:
+    def _loop_times_at(self, moment: Millis) -> tuple[float, float]:
         readings = self._readings
-        place = bisect_left(readings, moment, key=lambda reading: reading.at)
+        place = bisect_left(readings, moment, key=attrgetter("at"))
         if place in (0, len(readings)):
-            return readings[max(0, place - 1)]
+            nearest = readings[max(0, place - 1)]
+            return nearest.loop_ms, nearest.loop_wait_ms
         before = readings[place - 1]
         after = readings[place]
         share = (moment - before.at) / (after.at - before.at)
-        return CpuReading(*(a + (b - a) * share for a, b in zip(before, after, strict=True)))
+        return (
+            before.loop_ms + (after.loop_ms - before.loop_ms) * share,
+            before.loop_wait_ms + (after.loop_wait_ms - before.loop_wait_ms) * share,
+        )

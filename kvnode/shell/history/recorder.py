@@ -81,6 +81,7 @@ class Recorder(Instruments):
         self._counts: Counter[str] = Counter()
         self._took: tuple[int, ...] = ()
         """These four are as at the end of the last sample."""
+        self._last_spent: dict[tuple[Millis, Millis], TimeSpent] = {}
         self._slow: list[SlowRequest] = []
         self._recent: deque[StoredRecord] = deque(maxlen=config.HISTORY_RECENT_SAMPLES)
         self._problems: set[str] = set()
@@ -97,7 +98,7 @@ class Recorder(Instruments):
     def close(self, *, failed: bool) -> None:
         """Save the last sample, unless the node's state is in doubt."""
         if self._since and not failed and self._local.now >= self._since + 1:
-            self._record(self._node.report())
+            self._record(self._node.totals())
         self._process.close()
         self.archive.close(failed=failed)
 
@@ -141,7 +142,12 @@ class Recorder(Instruments):
         return 2 * (slow_ms - self.time_spent(began, ended).paused_ms) >= ended - began
 
     def time_spent(self, began: Millis, ended: Millis) -> TimeSpent:
-        """What the process did in this time."""
+        """What the process did in this time. Requests of one batch ask about the same time."""
+        if (began, ended) not in self._last_spent:
+            self._last_spent = {(began, ended): self._measure_time(began, ended)}
+        return self._last_spent[began, ended]
+
+    def _measure_time(self, began: Millis, ended: Millis) -> TimeSpent:
         paused_ms = overlap_ms(self._process.pauses(), began, ended)
         cpu_ms, wait_ms = self._process.loop_times(began, ended)
         sync_ms = max(overlap_ms(timer.recent, began, ended) for timer in self._syncs)
@@ -192,7 +198,7 @@ class Recorder(Instruments):
 
     def _next_sample(self) -> None:
         local = self._local
-        report = self._node.report()
+        report = self._node.totals()
         self.settings_digest = _settings_digest(report)
         if self._since:
             self._record(report)
