@@ -38,7 +38,8 @@ def cause_and_ask(stage: Stage, cause: str, draw: Draw, *, restart: bool) -> tup
         if restart:
             next(steps, None)
             stage.restart_all()
-        answer = stage.kvctl("diagnose", "-o", "json")
+        since = ["--since", f"{time.monotonic() - stage.ask_from:.0f}s"] if stage.ask_from else []
+        answer = stage.kvctl("diagnose", *since, "-o", "json")
         next(steps, None)
     return truth, answer
 

@@ -194,15 +194,19 @@ def filling_disk(stage: Stage, draw: Draw) -> Steps:
 
 
 def background_work(stage: Stage, draw: Draw) -> Steps:
+    # A scrub of pairs of the default size hardly slows clients, and so is no incident.
+    for host in stage.hosts.values():
+        host.env["KVNODE_MAX_PAIR_BYTES"] = "100000"
     stage.start_all()
-    count = draw.rng.randint(15_000, 25_000)
-    stage.run_client("rows", count)
+    count, kilobytes = draw.rng.randint(4_000, 6_000), draw.rng.randint(30, 60)
+    stage.run_client("rows", count, kilobytes)
     stage.kvctl("cluster", "budget", 100)
+    stage.ask_from = time.monotonic()  # the bulk load has made the syncs slow
     yield None
     deadline = time.monotonic() + INCIDENT_S
     while time.monotonic() < deadline:
         stage.kvctl("repair", "scrub", draw.node)
-    yield Truth(f"scrubs {count} rows again and again at full speed", (draw.node,))
+    yield Truth(f"scrubs {count} rows of {kilobytes} KB again and again", (draw.node,))
 
 
 CAUSES: dict[str, Callable[[Stage, Draw], Steps]] = {

@@ -73,11 +73,12 @@ def sessions(count: str, expire_in_s: str = "3600") -> None:
         pipeline.execute()
 
 
-def rows(count: str) -> None:
+def rows(count: str, kilobytes: str) -> None:
     """Store many large rows that compress well."""
     with Client(ENDPOINTS, 30) as kv:
         for first in range(0, int(count), BATCH):
-            kv.put_many({f"row:{first + n}": random.randbytes(90) * 100 for n in range(BATCH)})
+            value = random.randbytes(100) * 10 * int(kilobytes)
+            kv.put_many({f"row:{first + n}": value for n in range(BATCH)})
 
 
 def delete(node: str, name: str, count: str, at_once: str) -> None:

@@ -25,6 +25,8 @@ class Stage:
         self.operator = network.add("operator", OPERATOR)
         self.operator.env["KVCTL_CONNECT"] = ENDPOINTS
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.ask_from: float | None = None
+        """Where the diagnosis begins, if the preparation is an incident of its own."""
 
     def start(self, *names: str) -> None:
         """Start nodes, and wait until they listen."""

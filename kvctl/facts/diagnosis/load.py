@@ -36,6 +36,7 @@ CALM_WORK_SHARE = 0.25
 """Times with more of the work than this do not show how a node answers without it."""
 SLOWDOWN_FACTOR = 2
 SLOWDOWN_MS = 5
+QUEUED_MS = 3
 COMPARED_REQUESTS_MIN = 30
 JOBS = {
     "refill": "the refill of a disk",
@@ -164,10 +165,16 @@ def _slowdown(timeline: Timeline, episode: Episode) -> Incident | None:
         return None
     if per_second(calm, _background_ms) > CALM_WORK_SHARE * per_second(samples, _background_ms):
         return None
+    figure = "their p90 latency"
     slow_ms = typical(filter(None, map(_p90_ms, samples)))
     usual_ms = typical(filter(None, map(_p90_ms, calm)))
     if slow_ms < max(SLOWDOWN_FACTOR * usual_ms, usual_ms + SLOWDOWN_MS):
-        return None
+        # A node does not see how long a request waits in its socket. The probes of its peers do.
+        figure = "a round trip to it"
+        slow_ms = _round_trip_ms(timeline, episode, samples)
+        usual_ms = _round_trip_ms(timeline, episode, calm)
+        if not usual_ms or slow_ms < max(SLOWDOWN_FACTOR * usual_ms, usual_ms + QUEUED_MS):
+            return None
     usual_rate = per_second(calm, lambda sample: sample.requests)
     jobs = added({job: round(ms) for job, ms in s.background_ms.items()} for s in samples)
     ((job, job_ms),) = jobs.most_common(1)
@@ -179,7 +186,7 @@ def _slowdown(timeline: Timeline, episode: Episode) -> Incident | None:
     return Incident(
         episode=episode,
         subjects=(node,),
-        sentence=f"{work} on {node} {episode.tense('slows', 'slowed')} clients: their p90 latency "
+        sentence=f"{work} on {node} {episode.tense('slows', 'slowed')} clients: {figure} "
         f"{episode.tense('is', 'was')} {duration(slow_ms)}, against {duration(usual_ms)} without it",
         evidence=(
             Evidence(share, "background work", "%", plot),
@@ -197,6 +204,19 @@ def _without_work(samples: list[NodeSample], rate: float) -> list[NodeSample]:
         if _background_ms(sample) < BACKGROUND_MS_PER_S * sample.seconds
         if rate / 2 <= sample.requests / sample.seconds <= rate * 10
     ]
+
+
+def _round_trip_ms(timeline: Timeline, episode: Episode, times: list[NodeSample]) -> float:
+    """The usual round trip from the other nodes to those of an episode, during these samples."""
+    middles = [(sample.since_ms + sample.until_ms) // 2 for sample in times]
+    return typical(
+        link.rtt.mean_ms
+        for peer in timeline.others(episode.nodes)
+        for middle in middles
+        for sample in timeline.between(peer, middle, middle + 1)
+        for link in sample.links
+        if link.peer in episode.nodes and link.rtt.count
+    )
 
 
 def _timed_requests(samples: list[NodeSample]) -> int:

@@ -270,7 +270,8 @@ def _slow_disk(timeline: Timeline, episode: Episode) -> Incident:
     sentence += f": syncs {episode.tense('take', 'took')} {duration(mean_ms)}"
     others = combined(s.syncs for s in timeline.during(episode, timeline.others(episode.nodes)))
     if others.count:
-        sentence += f", against {duration(others.mean_ms)} on the others"
+        word = "against" if 2 * others.mean_ms < mean_ms else "and"
+        sentence += f", {word} {duration(others.mean_ms)} on the others"
     text = f"the longest sync took {duration(max(map(_longest_sync_ms, episode.samples)))}"
     otherwise = combined(sample.syncs for sample in timeline.around(episode, episode.nodes))
     if otherwise.count:

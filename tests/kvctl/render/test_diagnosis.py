@@ -185,6 +185,13 @@ def test_a_symptom_stays_visible_under_its_cause():
     assert "the key stock is contended" in finding.evidence[-1].text
 
 
+def test_disks_that_are_about_as_slow_are_no_contrast():
+    measured = history(victims=NODES, syncs=timing(10, 24))
+    measured.nodes["n3"] = history(syncs=timing(10, 27)).nodes["n3"]
+    (finding,) = notes(measured)
+    assert "syncs take 27 ms, and 24 ms on the others" in finding.detail
+
+
 def test_a_slow_disk_does_not_explain_a_wrong_command():
     found = notes(history(**SLOW_DISK, **with_cron({"sadd": 9}, errors={"WRONGTYPE": 9})))
     assert named(found) == [("slow disk", "n3"), ("client errors", "cron")]
@@ -248,6 +255,18 @@ def test_the_manual_lists_the_rules_in_their_order():
     assert re.findall(r"(?m)^\| `(.+?)`", table) == names
     for place, rule in enumerate(RULES):
         assert set(rule.explained_by) <= set(names[:place])
+
+
+def test_background_work_that_delays_requests_in_the_socket_shows_in_round_trips():
+    measured = history(**SCRUBBING)
+    assert not notes(measured)
+    for peer in ("n1", "n2"):
+        late = tuple(
+            replace(link, rtt=timing(10, 8)) if link.peer == "n3" else link for link in links(peer)
+        )
+        measured.nodes[peer] = history(victims=[peer], links=late).nodes[peer]
+    (finding,) = notes(measured)
+    assert finding.detail.startswith("a scrub on n3 slows clients: a round trip to it is 8.0 ms")
 
 
 def test_steady_background_work_is_not_blamed_for_a_slow_moment():
