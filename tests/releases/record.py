@@ -48,6 +48,7 @@ time.time = lambda: time.time_ns() / 1e9
 """
 SETTINGS = "memtable_bytes = 4096\n"
 """So small that some rows reach the table, while the last ones are only in the log."""
+PAGED_ELEMENTS = 300
 FIFTY_YEARS_S = 50 * 365 * 86400
 LEFT_OUT = re.compile(
     r"log|log\.\d+|stderr|pid\.json|LOG.*|LOCK|lock|.*\.lock|.*-shm|.*\.toml|reports"
@@ -134,6 +135,14 @@ def through_doors(port: int, prefix: str, told: dict[str, Any]) -> None:
             door.rpush(prefix + "list", "b", "a", "b")
             door.sadd(prefix + "set", "a", "b")
             door.zadd(prefix + "zset", {"a": 1.5, "b": -2})
+        if b"xadd" in door.command_list():
+            elements = [b"%0100d" % number for number in range(PAGED_ELEMENTS)]
+            told["paged_elements"] = len(elements)
+            door.rpush(prefix + "paged:list", *elements)
+            door.sadd(prefix + "paged:set", *elements)
+            door.hset(prefix + "paged:hash", mapping=dict.fromkeys(elements, b"v"))
+            door.zadd(prefix + "paged:zset", {element: -int(element) for element in elements})
+            door.xadd(prefix + "stream", {"f": "1"}, id="7-1")
     pymemcache.Client(("127.0.0.1", port + 2_000)).set(
         prefix + "flags", b"v", flags=42, noreply=False
     )

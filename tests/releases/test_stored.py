@@ -56,7 +56,7 @@ def assert_holds(kv: Client, keys: dict[str, Any], *, expiry_ms: int = 0) -> Non
         if item.found:
             assert abs(item.expires_at - told["expires_at"]) <= expiry_ms, key
     listed = {item.key.decode("latin-1") for item in kv.scan()}
-    kinds = (":hash", ":list", ":set", ":zset", ":counter", ":flags")
+    kinds = (":hash", ":list", ":set", ":zset", ":stream", ":counter", ":flags")
     of_doors = {key for key in listed if key.endswith(kinds)}
     assert listed - of_doors == {key for key, told in keys.items() if told["values"]}
 
@@ -146,6 +146,12 @@ def assert_doors_show(port: int, told: dict[str, Any]) -> None:
                 assert door.lrange(prefix + "list", 0, -1) == [b"b", b"a", b"b"]
                 assert door.smembers(prefix + "set") == {b"a", b"b"}
                 assert door.zmscore(prefix + "zset", ["a", "b"]) == [1.5, -2]
+            if elements := [b"%0100d" % n for n in range(told.get("paged_elements", 0))]:
+                assert door.lrange(prefix + "paged:list", 0, -1) == elements
+                assert door.smembers(prefix + "paged:set") == set(elements)
+                assert door.hgetall(prefix + "paged:hash") == dict.fromkeys(elements, b"v")
+                assert door.zrevrange(prefix + "paged:zset", 0, -1) == elements
+                assert door.xrange(prefix + "stream") == [(b"7-1", {b"f": b"1"})]
         address = ("127.0.0.1", port + MEMCACHED_PORTS)
         with closing(pymemcache.Client(address, deserializer=lambda *got: got[1:])) as other:
             assert other.get(prefix + "flags") == (b"v", 42)
