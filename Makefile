@@ -22,9 +22,10 @@ PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --dist loadfile --no-loadscope-
 WORKERS ?= 3
 
 # Long runs, which are left to test-sim and test-live.
-SIMULATED := $(addprefix tests/sim/,seeds healing registers topology disks judge requests/test_riak.py)
+SIMULATED := $(addprefix tests/sim/,seeds healing registers topology disks judge requests)
 LIVE := tests/live tests/net tests/manual/test_tutorial.py tests/manual/test_tours.py \
-	tests/console/test_editor.py tests/console/test_monkey.py \
+	tests/console/test_editor.py tests/console/test_monkey.py tests/console/test_diagnosis.py \
+	tests/releases/test_stored.py tests/auth/test_secure_cluster.py \
 	tests/console/test_data.py tests/console/test_hostile.py tests/kvctl/cli/test_formats.py tests/shell/test_disk_faults.py
 
 QUICK := $(addprefix tests/,core protocol fronts tables backup kvctl/render test_layers.py \
