@@ -72,10 +72,11 @@ def crashes(timeline: Timeline) -> Iterator[Incident]:
         for start in starts:
             if len(starts) < LOOP_RESTARTS and start.last_exit in (KILLED, FAILED):
                 episode = Episode(_down_since(start), start.wall_ms, ongoing=False)
+                what = "was down" if start.last_seen_ms else "started again"
                 yield Incident(
                     episode=episode,
                     subjects=(show(node),),
-                    sentence=f"{show(node)} was down after {EXITS[start.last_exit]}",
+                    sentence=f"{show(node)} {what} after {EXITS[start.last_exit]}",
                     evidence=_restart_evidence(timeline, episode, node, [start]),
                     next=_restart_advice(node, [start]),
                 )

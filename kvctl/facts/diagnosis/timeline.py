@@ -193,6 +193,8 @@ class Timeline:
         began = clock(episode.began_ms, self.now_ms)
         if episode.ongoing:
             return f"since {began} UTC"
+        if episode.began_ms == episode.ended_ms:
+            return f"at {began} UTC"
         return f"from {began} to {clock(episode.ended_ms, episode.began_ms)} UTC"
 
 

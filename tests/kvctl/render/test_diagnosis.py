@@ -13,6 +13,7 @@ from kvctl.render.cluster import check_view
 from kvctl.render.diagnosis import diagnosis_view
 from kvnode.protocol.activity import ClientLabel
 from kvnode.protocol.measurements import (
+    KILLED,
     ClientFigures,
     KeyFigures,
     LinkFigures,
@@ -190,6 +191,11 @@ def test_disks_that_are_about_as_slow_are_no_contrast():
     measured.nodes["n3"] = history(syncs=timing(10, 27)).nodes["n3"]
     (finding,) = notes(measured)
     assert "syncs take 27 ms, and 24 ms on the others" in finding.detail
+
+
+def test_a_crash_before_the_first_saved_sample_has_no_duration():
+    (finding,) = notes(history(starts=restarts(KILLED)))
+    assert finding.detail == "n3 started again after a kill or a crash, at 14:08:50 UTC"
 
 
 def test_a_slow_disk_does_not_explain_a_wrong_command():
