@@ -49,7 +49,8 @@ class Stopping:
 
     def _is_new_request(self, sender: Address, message: object) -> bool:
         if isinstance(sender, str):
-            return isinstance(message, Get | Put) and message.forwarded
+            forwarded = isinstance(message, Get | Put) and message.forwarded
+            return forwarded and sender in self._local.routes.known  # others get no answer
         if sender.startswith(self._door_prefix):
             return False
         return hasattr(message, "rid") and not isinstance(message, Hello)

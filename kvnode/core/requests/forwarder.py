@@ -170,8 +170,8 @@ class Forwarder:
             return self._attempt(request, owner)
         partition = routes.partition(ask.key)
         stands_in = ask.mode == EVENTUAL and local.me not in routes.leaving and not wants_local(ask)
-        if local.store.fullness and routes.holds(partition):
-            stands_in = False  # it has passed the write on for its own disk
+        if type(ask) is Put and routes.holds(partition):
+            stands_in = False  # its one disk would vote twice: as a replica and as a fallback
         if stands_in and (owner is None or owner in local.peers.out(EVENTUAL)):
             return self._stand_in(request.client, self._anew(request), routes.owners[partition])
         if owner is None or (ask.mode == STRONG and owner in local.peers.avoided):

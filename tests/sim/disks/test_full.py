@@ -5,7 +5,9 @@ from __future__ import annotations
 import pytest
 
 from kvnode.core.values.store import EXHAUSTED, FULL, OVERFULL, ROOMY
-from kvnode.protocol.messages import ChangeKind, Error
+from kvnode.protocol.messages import ChangeKind, Error, Failed
+from kvnode.sim.world.clock import tenths
+from kvnode.sim.world.network import Weather
 from kvnode.sim.world.world import World
 from tests.harness.sim.dialogue import ask
 from tests.harness.sim.guarding import QUICK, world_of
@@ -134,3 +136,17 @@ def test_partitions_wait_until_their_receiver_has_room() -> None:
 
     fill(world, ROOMY, "n4")
     world.run_until(lambda: world.shaped)
+
+
+def test_an_owner_whose_disk_has_room_again_does_not_vote_as_a_fallback_too():
+    world = world_of(4, QUICK, n=2)
+    asked, other = world.owners(b"k")
+    fill(world, FULL, asked)
+    world.network.weather[asked, other] = Weather(tenths(9_000))
+    call = world.put(b"k", b"v", asked, timeout_ms=5_000)
+    world.run(10)
+    fill(world, ROOMY, asked)
+    world.node(other).crash()
+    result = world.wait(call).result
+    assert isinstance(result, Failed) and result.error == Error.INDETERMINATE
+    world.run(10_000)
