@@ -27,6 +27,7 @@ from kvctl.local.spec import DOOR_PORTS
 from kvnode.config import Settings
 from kvnode.core.topology.heldring import BEFORE, RING
 from kvnode.core.values.store import Aside
+from kvnode.protocol.requests import Put
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import decode_record
 from kvnode.shell.engines import open_engine
@@ -250,6 +251,18 @@ def addressed(frame: bytes, cluster_id: int) -> bytes:
     return bytes([len(head)]) + head + frame[frame[0] + 1 :]
 
 
+def on_time(frame):
+    """The frame with puts that are not late. Those would need a second round, which a replay lacks."""
+    fields = ("tag", *Put.__struct_fields__)
+    hedge_at, deadline, timeout = map(fields.index, ("hedge_at", "deadline", "timeout_ms"))
+    messages = opened(frame)[1]
+    hedged = [ask for ask in messages if ask[0] == PUT and len(ask) > hedge_at]
+    for ask in hedged:
+        ask[hedge_at] = ask[deadline]
+        ask[timeout] = 10_000  # a put's age is its timeout less the time until its deadline
+    return frame[: frame[0] + 1] + msgspec.msgpack.encode(messages) if hedged else frame
+
+
 def gist(reply: list[Any]) -> Any:
     """What of an answer is the same on every node: its tag, and an error or the values read."""
     tag = reply[0]
@@ -258,7 +271,7 @@ def gist(reply: list[Any]) -> Any:
     return (tag, reply[3]) if tag == FAILED else tag
 
 
-GOT, FAILED = 21, 23
+PUT, GOT, FAILED = 3, 21, 23
 
 
 @EACH_RELEASE
@@ -280,7 +293,7 @@ def test_a_node_serves_the_frames_of_a_release(release: Path, tmp_path: Path) ->
         with cluster.client(20) as kv:
             cluster_id = kv.admin.ring().cluster_id
         for frame in frames.sent:
-            link.send(addressed(frame, cluster_id))
+            link.send(on_time(addressed(frame, cluster_id)))
             version, waiting = opened(frame)[0][0], {ask[1] for ask in opened(frame)[1]}
             while waiting:
                 greeting, replies = opened(link.recv())
