@@ -38,6 +38,15 @@ def test_nothing_is_forwarded_to_a_node_that_has_announced_its_stop():
     assert world.node(via).local.counters["forwarded"] == 1
 
 
+def test_a_request_that_crosses_the_announcement_of_a_stop_goes_to_the_next_owner():
+    world = started(nodes=5)
+    first, via = world.owners("k")[0], world.stranger("k")
+    world.network.weather[first, via] = Weather(tenths(10))
+    world.node(first).terminate(lambda: None)
+    assert world.wait(world.put("k", "v", via)).written.acked == 2
+    assert world.node(via).local.counters["forwarded"] == 2
+
+
 def test_a_node_that_is_no_owner_writes_although_the_first_owner_is_paused():
     world = started(nodes=5)
     via = world.stranger("k")
@@ -95,6 +104,16 @@ def test_neither_other_racks_nor_fallbacks_count_for_local():
     world.pause(neighbour)
     calls = world.put("k", "v", via, w=LOCAL), world.get("k", via, r=LOCAL)
     assert all(world.wait(call).failed for call in calls)
+
+
+def test_a_local_request_is_not_forwarded_to_another_rack():
+    world = started(nodes=6, racks=3)
+    rack = ("n1", "n4")
+    (owner,) = [node for node in rack if node in world.owners("k")]
+    (via,) = [node for node in rack if node != owner]
+    assert world.wait(world.put("k", "v", via, w=LOCAL)).written.acked == 1
+    world.pause(owner)
+    assert world.wait(world.put("k", "w", via, w=LOCAL)).failed
 
 
 def test_local_is_refused_in_a_rack_without_an_owner_and_in_other_modes():
