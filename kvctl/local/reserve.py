@@ -17,7 +17,8 @@ from typing import Self
 from kvctl.client.errors import KvError
 
 HOST = "127.0.0.1"
-TRIES = 100
+TRIES = 10_000
+"""A closed connection holds its port for a minute. After thousands of them, few runs of ports are free."""
 
 
 class Reservation:

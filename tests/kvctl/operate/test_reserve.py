@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import socket
 import struct
 
@@ -73,3 +74,17 @@ def test_ports_beside_others_are_reserved_too() -> None:
         for port in (first + 1_000, first + 2_001):
             with socket.socket() as other, pytest.raises(OSError, match="in use"):
                 other.bind(("127.0.0.1", port))
+
+
+def test_ports_are_found_although_nearly_every_run_has_one_in_use(monkeypatch):
+    bind, refused = socket.socket.bind, []
+
+    def crowded_bind(held, address):
+        if address[1] and len(refused) < 1_000:
+            refused.append(address)
+            raise OSError(errno.EADDRINUSE, "Address already in use")
+        bind(held, address)
+
+    monkeypatch.setattr(socket.socket, "bind", crowded_bind)
+    with Reservation(3, in_a_row=True) as reserved:
+        assert len(reserved.ports) == 3 and len(refused) == 1_000
