@@ -58,6 +58,17 @@ async def test_an_incident_that_is_over_is_listed_as_such():
 
 
 @awaited
+async def test_an_older_note_does_not_scroll_a_worse_finding_out_of_sight():
+    async with opened(diagnosed(view_of(CALM)), (80, 24)) as (app, pilot):
+        listed = app.screen.query_one("#troubles")
+        note = listed.cursor_key
+        app.feed.show(replace(view_of(SPLIT), diagnosis=app.view.diagnosis))
+        await settled(pilot)
+        assert note in listed.keys[1:]
+        assert listed.cursor_key == listed.keys[0] and listed.scroll_y == 0
+
+
+@awaited
 async def test_plots_open_filled_and_scroll_back_to_a_gap():
     async with opened(CALM) as (app, pilot):
         app.asker = HistoryAsker(app.view.at_ms)

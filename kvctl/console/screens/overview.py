@@ -117,6 +117,7 @@ class Overview(Page):
             ("events", "Events"),
         ):
             self.query_one(f"#{name}").border_title = title
+        self.query_one("#troubles", KeyTable).ranking = True
         self._commands: dict[str, tuple[str, ...]] = {}
         self._points = PlotPoints(self)
         super().on_mount()
