@@ -80,6 +80,7 @@ def test_no_message_has_more_keys_than_a_peer_takes(request_):
 def test_a_list_is_forwarded_as_its_requests_would_be_one_by_one(request_, lost):
     (together, own), (alone, _) = node_and_keys(), node_and_keys()
     requests = for_each([key for n in range(40) if (key := b"%d" % n) not in own], request_)
+    requests[:1] = for_each([requests[0].key], get())  # only a list with a get goes on as a whole
     together.lose(*lost)
     alone.lose(*lost)
     expected = [sent for request in requests for sent in alone.hear(CLIENT, request)]

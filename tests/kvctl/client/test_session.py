@@ -366,8 +366,9 @@ def test_the_answer_of_a_node_that_was_silent_for_a_while_still_counts() -> None
     assert ended == [call], "it ends once"
 
 
-def test_a_request_that_was_answered_while_it_waited_is_not_sent_again() -> None:
-    """The second node has too much to do. Before the request goes out once more the first one
+@pytest.mark.parametrize("others", [1, 2])
+def test_a_request_that_was_answered_while_it_waited_is_not_sent_again(others: int) -> None:
+    """The other nodes have too much to do. Before the request goes out once more the first one
     answers.
     """
     s = session()
@@ -375,18 +376,13 @@ def test_a_request_that_was_answered_while_it_waited_is_not_sent_again() -> None
     call = Call(get(s), s.now + 2.0, notify=ended.append)
     s.start(call)
     silent, first = sent(s)
-    s.tick(s.now + 0.7)
-    second, again = sent(s)
-    assert isinstance(first, Get) and isinstance(again, Get)
-    refused = Failed(
-        rid=again.rid,
-        epoch=1,
-        error=Error.OVERLOADED,
-        message="",
-        hint="",
-        maybe_applied=False,
-    )
-    s.receive(second, [refused])
+    attempts = []
+    for _ in range(others):
+        s.tick(s.now + 0.7)
+        attempts.append(sent(s))
+    for address, again in attempts:
+        assert isinstance(again, Get)
+        s.receive(address, [Failed(again.rid, 1, Error.OVERLOADED, "", "", maybe_applied=False)])
 
     s.receive(silent, [Got(rid=first.rid, epoch=1, record=b"")])
     for _ in range(300):
