@@ -26,8 +26,8 @@ from tests.harness.sim.reshaping import JOIN, committed, outside, until_shaped
 Q = 16
 KEYS = [key for i in range(30_000) if partition_of(key := b"key%06d" % i, Q) < 6]
 """All in six partitions, so that a turn which took a whole one would show."""
-CALLS_MAX = 20_000
-"""A call takes about a microsecond, so these are 20 ms."""
+CALLS_MAX = 16_000
+"""A call takes about a microsecond, so these are 16 ms."""
 
 
 def join(world: World) -> None:
