@@ -459,3 +459,5 @@ def test_a_past_that_names_nobody_swallows_no_write() -> None:
     hand.say(CLIENT, put(w=1, context=made_up, author=8, number=WALL << 16))
     assert isinstance(hand.say(CLIENT, put(value=b"later", w=1))[-1][1], m.Written)
     assert values(hand.holds(b"k")) == [b"later"]
+    hand.say(CLIENT, put(value=b"unnamed", w=1, context=made_up))  # a node names only blind puts
+    assert values(hand.holds(b"k")) == [b"later", b"unnamed"]

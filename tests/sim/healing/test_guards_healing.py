@@ -209,7 +209,7 @@ def test_a_past_keeps_what_no_exchange_has_settled() -> None:
     for owner in (first, second):
         world.disk(owner).plant(b"k", held_of((new,)))
     world.run(15_000)
-    assert world.wait(world.put("k", "newer", via=first, w=ALL)).written
+    assert world.wait(world.put("k", "newer", via=first, w=1)).written  # it has no second round
     assert read_all(world).values == [b"newer"]
 
 
@@ -217,9 +217,10 @@ def test_a_past_keeps_what_no_exchange_has_settled() -> None:
 def test_a_past_keeps_what_a_hint_may_bring_back() -> None:
     """All owners have exchanged; a fallback that is away keeps the older value for one of them."""
     world = world_of(5, HASTY)
-    first, _, third = world.owners("k")
+    first, second, third = world.owners("k")
     down(world, third)
-    old = world.wait(world.put("k", "old", via=first)).written
+    # Through another node than the last put, whose name would cover it otherwise.
+    old = world.wait(world.put("k", "old", via=second)).written
     world.settle()
     (holder,) = world.kept("k")
     world.run(1_000)  # it tells of its hint
