@@ -15,9 +15,10 @@ from collections import Counter
 from msgspec.structs import replace
 
 from bench.mixed import WANTED as MIXED
+from bench.replays import REPLAYED, run_campaign
 from bench.seeds import KINDS
 from bench.variations import report_variations
-from kvctl.scenarios.simulating import Wanted, run_all
+from kvctl.scenarios.simulating import Wanted
 from kvnode.sim.cases.variations import ALWAYS_POSSIBLE
 
 TABLES = Wanted(mode="strong", clients="dynamodb", nodes=4, seconds=2, rate=14)
@@ -38,13 +39,13 @@ def main() -> int:
     variations = Counter[str]()
     passed = operations = 0
     for kind, seeds in seeds_of.items():
-        for verdict in run_all(seeds, replace(kind, profile="calm"), options.jobs):
+        for verdict in run_campaign(seeds, replace(kind, profile="calm"), options.jobs):
             if not verdict.passed:
                 print(verdict.explain(), flush=True)
             passed += verdict.passed
             operations += verdict.judgement.operations
             variations.update(verdict.report.variations)
-    covered = report_variations(variations, ALWAYS_POSSIBLE, options.count)
+    covered = report_variations(variations, [*ALWAYS_POSSIBLE, REPLAYED], options.count)
     print(f"{passed} of {options.count} calm seeds pass, with {operations:,} operations")
     return 0 if covered and passed == options.count else 1
 

@@ -17,8 +17,9 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from bench.replays import REPLAYED, run_campaign
 from bench.variations import report_variations
-from kvctl.scenarios.simulating import Wanted, run_all
+from kvctl.scenarios.simulating import Wanted
 from kvctl.scenarios.verdict import Verdict
 from kvnode.sim.cases.case import Case
 from kvnode.sim.cases.variations import ALWAYS_POSSIBLE, WITH_FAULTS
@@ -48,7 +49,7 @@ def verdicts(seeds: range, wanted: Wanted, sizes: Sequence[int], jobs: int) -> I
         (nodes,) = derive(seed, "nodes").choices(sizes, [NODES[size] for size in sizes])
         groups[replace(wanted, nodes=nodes, reshape=bool(seed // 2 % 2))].append(seed)
     for kind, group in groups.items():
-        yield from run_all(group, kind, jobs)
+        yield from run_campaign(group, kind, jobs)
 
 
 def main() -> int:
@@ -91,7 +92,7 @@ def main() -> int:
     expected += [f"runs on {size} nodes" for size in sizes]
     if not fixed:
         expected.append("regroupings")
-    covered = report_variations(variations, expected, options.count)
+    covered = report_variations(variations, [*expected, REPLAYED], options.count)
     print(
         f"{totals['passed']} of {options.count} seeds pass, with {totals['operations']:,} operations, "
         f"{totals['faults']:,} faults and {totals['changes']:,} changes of the ring"

@@ -15,8 +15,9 @@ from itertools import product
 
 from msgspec.structs import replace
 
+from bench.replays import REPLAYED, run_campaign
 from bench.variations import report_variations
-from kvctl.scenarios.simulating import Wanted, run_all
+from kvctl.scenarios.simulating import Wanted
 from kvnode.sim.cases.variations import ALWAYS_POSSIBLE, WITH_FAULTS
 
 CONTENDED = Wanted(mode="strong", seconds=3, rate=200)
@@ -38,7 +39,7 @@ def main() -> int:
     for place, (kind, reshape) in enumerate(groups, 1):
         wanted = replace(kind, profile="hostile", reshape=reshape)
         seeds = range((place - 1) * count // len(groups) + 1, place * count // len(groups) + 1)
-        verdicts = list(run_all(seeds, wanted, os.cpu_count() or 1))
+        verdicts = list(run_campaign(seeds, wanted, os.cpu_count() or 1))
         for verdict in verdicts:
             variations.update(verdict.report.variations)
             if not verdict.passed:
@@ -54,7 +55,7 @@ def main() -> int:
         )
     # These runs end before a tombstone can be reaped.
     expected = [name for name in ALWAYS_POSSIBLE + WITH_FAULTS if "reaped" not in name]
-    return 0 if report_variations(variations, expected, count) and not failed else 1
+    return 0 if report_variations(variations, [*expected, REPLAYED], count) and not failed else 1
 
 
 if __name__ == "__main__":

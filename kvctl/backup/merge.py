@@ -203,7 +203,7 @@ class KeyMerge:
             else:
                 results[key] = Merged.SKIPPED
         replies |= self._write_over_other_mode(client, again, mode)
-        for key in keys.keys() - results.keys() - missing.keys():
+        for key in sorted(keys.keys() - results.keys() - missing.keys()):
             if isinstance(reply := replies[key], KvError):
                 results[key] = reply
             else:

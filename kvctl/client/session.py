@@ -530,7 +530,7 @@ class Session:
         self._clocks.polls(now)
         if self.ring is None:
             # A greeting is lost where nobody listens yet, and that node may be starting.
-            for address in self._routes.avoided.keys() - self._routes.greeted.keys():
+            for address in sorted(self._routes.avoided.keys() - self._routes.greeted.keys()):
                 self._knock(address)
         for address in self._routes.forgive(now) if self._routes.slow else ():
             self._knock(address)

@@ -195,7 +195,7 @@ class Healer:
     def _merge(self, quorum: GetQuorum, inquiry: Inquiry[ReplicaRead]) -> str:
         """Merge what the owners hold. Returns which have not told all that they can, and why."""
         out = {owner: why for owner, why in inquiry.missing.items() if why != UNREADABLE}
-        for owner in inquiry.missing.keys() - out.keys():
+        for owner in sorted(inquiry.missing.keys() - out.keys()):
             quorum.ask(owner)
             quorum.count(owner)  # it is sent the merge, and so learns that others can read it
         for owner, read in inquiry.answers.items():

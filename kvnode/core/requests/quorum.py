@@ -158,7 +158,7 @@ class Quorum(Struct, gc=False):
         for fallback in (self.standing or set()) - {me}:
             silent.update(self.served_by(fallback))
             self.count_stand_in(fallback, counts=False)
-        for owner in silent:
+        for owner in sorted(silent):
             self.lose(owner)
         return [peer for peer in self.peers if peer in silent]
 

@@ -73,7 +73,7 @@ class TransactionQueue:
         if ask.pipelined or (self._locked.keys().isdisjoint(keys) and not self.busy(keys)):
             return self._begin([one])
         self._local.counters["transactions_queued"] += 1
-        for key in self._locked.keys() & keys:
+        for key in sorted(self._locked.keys() & keys):
             self._local.activity.instruments.on_conflict(key)
         if ask.steps and ask.steps[0].function in self._local.functions.impatient:
             one.waits_until, one.gives_up = self._local.now + config.INTENT_WAIT_MS, True

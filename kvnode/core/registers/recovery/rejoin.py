@@ -394,7 +394,7 @@ class Rejoin:
             # Noted even if it is empty: it says that this disk has its votes, however long the node
             # was away.
             self._outbox.note(VOTELESS, msgspec.msgpack.encode(sorted(self._standing.lost_votes)))
-            for key in [key for key in self._holes if local.routes.partition(key) in sure]:
+            for key in sorted(key for key in self._holes if local.routes.partition(key) in sure):
                 self._holes.discard(key)
                 self._outbox.on_hole(key)
             if sure and not standing.voteless:

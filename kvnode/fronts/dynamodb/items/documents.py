@@ -148,7 +148,7 @@ def _result(action: Term, item: Attributes, values: Attributes) -> AttributeValu
         return _arithmetic("+", old, given)
     combine = set.union if action.op == "ADD" else set.difference
     members = combine(set(old[kind]), given[kind])
-    return {kind: list(members)} if members else None
+    return {kind: sorted(members)} if members else None
 
 
 def _computed(term: Term, item: Attributes, values: Attributes) -> AttributeValue:
