@@ -87,6 +87,10 @@ class BackupChain:
                 f"{self.last.name} ends a chain of {len(self.files)} files, which is the limit",
                 WHOLE,
             )
+        return self.leaf_hashes()
+
+    def leaf_hashes(self) -> LeafHashes:
+        """The leaves of its last moment. Raises `Invalid`."""
         hashes = self.files[0].leaves().hashes
         for file in self.files[1:]:
             leaves = file.leaves()
@@ -94,7 +98,7 @@ class BackupChain:
         return hashes
 
     def check_successor(self, cluster: str, wall_ms: int) -> None:
-        """Raise `Refused` unless a backup of this cluster and moment may follow."""
+        """Raise `Refused` unless a backup with this cluster's name and this moment may follow."""
         name, source = self.last.name, self.last.manifest.source
         if cluster != source.cluster:
             raise Refused(

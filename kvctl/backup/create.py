@@ -18,19 +18,22 @@ from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
 
-from kvctl.backup.chain import WHOLE
+from kvctl.backup.annotations import caches_in, predecessor, predecessors_in
+from kvctl.backup.chain import WHOLE, BackupChain
 from kvctl.backup.entries import EntryMerger, Rows, entry_bytes
-from kvctl.backup.file import BackupLeaves
-from kvctl.backup.leaves import LeafPlan, NodeLeaves
+from kvctl.backup.file import BackupLeaves, BackupSource, cluster_id_of
+from kvctl.backup.leaves import LeafPlan, NodeLeaves, shares_a_leaf
 from kvctl.backup.members import MemberAccess, RateLimit, is_silence, reason, reasons
 from kvctl.client.errors import KvError, Refused, Unavailable
+from kvctl.facts.annotations import entries_of, supports_annotations
 from kvctl.facts.damage import key_name
 from kvctl.output import tally
-from kvnode import config
+from kvnode import __version__, config
 from kvnode.core.values.consensus import Register, encode_register
 from kvnode.core.values.damage import loss_text
 from kvnode.core.values.hashtree import LEAVES, leaf_of
 from kvnode.core.values.leafsets import LeafHashes, each_leaf, has_leaf, leaf_set
+from kvnode.protocol.annotations import Annotate, Annotation
 from kvnode.protocol.backup.restores import BackupEntry
 from kvnode.protocol.backup.snapshots import (
     NoteBackup,
@@ -109,6 +112,7 @@ class ClusterSnapshot:
         """What the entries were made of, once all are read."""
         self.absent: dict[NodeId, str] = {}
         """The members that do not take part, or no longer, and why."""
+        self._annotations: list[Annotation] = []
         self.wall_ms = 0
         """The moment, by the cluster's clocks."""
         for attempt in range(config.SNAPSHOT_TRIES):
@@ -150,6 +154,9 @@ class ClusterSnapshot:
                 self.absent[node] = "its ring is another one"
         self._opened = {n: o for n, o in opened.items() if n not in self.absent}
         self.wall_ms = median_low([reply.wall_ms for reply in opened.values()] or [0])
+        self._annotations = entries_of(self.report)
+        for reply in self._opened.values():
+            self._annotations += reply.annotations
         if up and not opened and not any(map(is_silence, outcomes.values())):
             hint = next((o.hint for o in outcomes.values() if isinstance(o, KvError)), "")
             raise Refused(f"no backup was taken. {reasons(self.absent)}", hint)
@@ -202,6 +209,55 @@ class ClusterSnapshot:
         copies = len(self.ring.owners[0])
         return sum(counts) * len(self.ring.members) // (len(counts) * copies)
 
+    def source(self, max_pair_bytes: int) -> BackupSource:
+        """What the manifest says of this snapshot, once all entries are read."""
+        return BackupSource(
+            cluster=self.ring.cluster,
+            taken_ms=self.wall_ms,
+            version=__version__,
+            max_pair_bytes=max_pair_bytes,
+            nodes=tuple(member.id for member in self.ring.members),
+            absent=tuple(sorted(self.absent)),
+            incomplete=self.incomplete,
+            cluster_id=cluster_id_of(self.ring),
+            predecessors=predecessors_in(self._annotations),
+            caches=caches_in(self._annotations),
+        )
+
+    def follow(self, chain: BackupChain) -> None:
+        """Raise `Refused` unless this snapshot may continue a chain."""
+        name, source = chain.last.name, chain.last.manifest.source
+        chain.check_successor(self.ring.cluster, self.wall_ms)
+        if not source.cluster_id:
+            if not self.adopt(chain):
+                text = f"{name} has no cluster id, and nothing shows that it is of this cluster"
+                raise Refused(text, WHOLE)
+        elif source.cluster_id != cluster_id_of(self.ring):
+            raise Refused(f"{name} is of cluster {source.label}, not of {self.ring.label}", WHOLE)
+
+    def adopt(self, chain: BackupChain) -> bool:
+        """Whether a chain without an id is provably of this cluster. If so, the cluster records that."""
+        source = chain.last.manifest.source
+        remembered = {opened.last_backup_ms for opened in self._opened.values()} - {0}
+        if source.taken_ms not in remembered and not self._shares_versions(chain):
+            return False
+        entry = predecessor(source, source.taken_ms)
+        self._annotations.append(entry)
+        if supports_annotations(self.report):
+            self._members.ask(
+                lambda rid, _: Annotate(rid, (entry,)), self._opened, config.BACKUP_STEP_S
+            )
+        return True
+
+    def _shares_versions(self, chain: BackupChain) -> bool:
+        """Versions have random names, and a restore makes new ones: two clusters share none."""
+        if not all(opened.tells_leaves for opened in self._opened.values()):
+            return False
+        if not chain.last.manifest.leaves_bytes:
+            return False
+        hashes = chain.leaf_hashes()
+        return any(shares_a_leaf(hashes, node.hashes) for node in self._read_leaves().values())
+
     def entries(
         self, bytes_per_s: int = 0, base: LeafHashes | None = None
     ) -> Iterator[list[BackupEntry]]:
@@ -245,6 +301,10 @@ class ClusterSnapshot:
                 raise Refused(f"--since needs release 0.3.0 on {', '.join(older)}", WHOLE)
             self._buffers = {node: PageBuffer(b"") for node in self._opened}
             return
+        self._plan = LeafPlan(self._read_leaves(), base or {})
+        self._select(self._plan)
+
+    def _read_leaves(self) -> dict[NodeId, NodeLeaves]:
         leaves = {node: NodeLeaves({}, {}) for node in self._opened}
         slots = dict.fromkeys(leaves, 0)
 
@@ -257,8 +317,7 @@ class ClusterSnapshot:
                 leaves[node].hashes.update(reply.hashes)
                 leaves[node].hinted.update(reply.hinted)
             slots = {node: reply.following for node, reply in replies.items() if reply.following}
-        self._plan = LeafPlan({node: leaves[node] for node in self._opened}, base or {})
-        self._select(self._plan)
+        return {node: leaves[node] for node in self._opened}
 
     def _select(self, plan: LeafPlan) -> None:
         """Share the leaves among the nodes that are left, which go on after the last merged key."""

@@ -6,7 +6,7 @@ bit, and tells a newer format from damage. Never: holds more than one block in m
     header     "KVBACKUP", format, crc32 of both
     block      length, crc32, zlib of a msgpack list of entries        any number of these
     leaves     zlib of a msgpack `BackupLeaves`                        from format 2 on
-    manifest   JSON: counts, the SHA-256 of header and blocks, that of the leaves, and the base
+    manifest   JSON: the cluster, counts, the SHA-256 of header and blocks, that of the leaves, and the base
     trailer    length and crc32 of the manifest, "KVBACKUP"
 
 Numbers have 4 bytes, big-endian. The header is the same in every format.
@@ -37,16 +37,16 @@ from kvnode.protocol.backup.snapshots import Slot, SlotHashes
 from kvnode.protocol.redis.databases import PAGES_HEADER, TABLES_HEADER
 from kvnode.protocol.redis.kinds import HEAD_KINDS
 from kvnode.protocol.redis.pages import kind_of
+from kvnode.protocol.ring import Ring
 from kvnode.protocol.wire import Count
 
-MAGIC, FORMAT = b"KVBACKUP", 3
-INCOMPLETE_FORMAT = 4
-"""That of a file whose source may be `incomplete`, or that has large collections. No reader may overlook that."""
+MAGIC, FORMAT = b"KVBACKUP", 5
 COMPRESSION, PROBES, PROBE_BYTES = 1, 8, 4096
 _HEADER, _BLOCK, _TRAILER = struct.Struct(">8sII"), struct.Struct(">II"), struct.Struct(">II8s")
 _entries = msgspec.msgpack.Decoder(
     Annotated[list[BackupEntry], Meta(min_length=1, max_length=config.BACKUP_BLOCK_KEYS_MAX)]
 )
+Database = Annotated[int, Meta(ge=0, lt=config.DATABASES)]
 Part = TypeVar("Part")
 ANOTHER = "use another backup"
 
@@ -98,6 +98,13 @@ class BackupCounts(Struct, kw_only=True):
                 self.largest_pair_bytes = pair
 
 
+class BackupCaches(Struct, frozen=True):
+    """The declarations of caches."""
+
+    budgets: dict[Database, Count]
+    memcached_db: Database
+
+
 class BackupSource(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Where and when a backup was taken."""
 
@@ -111,6 +118,32 @@ class BackupSource(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The members that did not take part to its end."""
     incomplete: str = ""
     """What the backup may lack; empty if nothing."""
+    cluster_id: Annotated[str, Meta(pattern=r"\A([0-9a-f]{16})?\Z")] = ""
+    """Empty before format 5."""
+    predecessors: dict[str, Count] = {}
+    """The `origin` of other backups -> the time up to which this one succeeds them."""
+    caches: BackupCaches | None = None
+    """None before format 5."""
+
+    @property
+    def origin(self) -> str:
+        """Tells clusters apart. All files of one name without an id count as one more cluster's."""
+        return self.cluster_id or f"name:{self.cluster}"
+
+    @property
+    def label(self) -> str:
+        """Its cluster, for people."""
+        known = f"id {self.cluster_id}" if self.cluster_id else "no id"
+        return f"{show(self.cluster)} ({known})"
+
+    def succeeds(self, other: BackupSource) -> bool:
+        """Whether its cluster has taken over from that of another backup, after that was taken."""
+        return other.taken_ms <= self.predecessors.get(other.origin, -1)
+
+
+def cluster_id_of(ring: Ring) -> str:
+    """The id of a cluster as manifests have it, and as `kvctl status` prints it."""
+    return f"{ring.cluster_id:016x}"
 
 
 class BackupLeaves(Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -178,13 +211,12 @@ class BlockCutter:
 class BackupWriter:
     """Writes entries, which come in byte order, as blocks."""
 
-    def __init__(self, file: IO[bytes], number: int = FORMAT) -> None:
-        self._format = number
+    def __init__(self, file: IO[bytes]) -> None:
         self._file = file
         self._digest = hashlib.sha256()
         self._counts = BackupCounts()
         self._cutter = BlockCutter()
-        self._write(_header(number))
+        self._write(_header(FORMAT))
 
     def add(self, entries: Iterable[BackupEntry]) -> None:
         """Add the next entries."""
@@ -202,7 +234,7 @@ class BackupWriter:
             b"" if leaves is None else zlib.compress(msgspec.msgpack.encode(leaves), COMPRESSION)
         )
         manifest = Manifest(
-            format=self._format,
+            format=FORMAT,
             source=source,
             counts=self._counts,
             sha256=self._digest.hexdigest(),
@@ -219,17 +251,6 @@ class BackupWriter:
             packed = _compressed(msgspec.msgpack.encode(block))
             self._write(_BLOCK.pack(len(packed), zlib.crc32(packed)) + packed)
             self._counts.add(block)
-            if self._format < INCOMPLETE_FORMAT and self._counts.needs_pages:
-                self._raise_format()
-
-    def _raise_format(self) -> None:
-        """Rewrite the header, and compute the checksum anew."""
-        self._format = INCOMPLETE_FORMAT
-        self._digest = hashlib.sha256()
-        self._file.seek(0)
-        self._write(_header(self._format))
-        while data := self._file.read(config.BACKUP_BLOCK_BYTES):
-            self._digest.update(data)
 
     def _write(self, data: bytes) -> None:
         self._digest.update(data)
@@ -237,7 +258,7 @@ class BackupWriter:
 
 
 @contextmanager
-def new_backup(path: Path, number: int = FORMAT) -> Iterator[BackupWriter]:
+def new_backup(path: Path) -> Iterator[BackupWriter]:
     """A writer whose file gets this name once it is whole and on disk. Only its owner can read it."""
     target = path.resolve()
     draft = target.with_name(f".{target.name[:40]}.{os.urandom(4).hex()}.part")
@@ -245,7 +266,7 @@ def new_backup(path: Path, number: int = FORMAT) -> Iterator[BackupWriter]:
         descriptor = os.open(draft, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
         try:
             with open(descriptor, "w+b") as file:
-                yield BackupWriter(file, number)
+                yield BackupWriter(file)
                 file.flush()
                 os.fsync(descriptor)
             draft.replace(target)
@@ -299,8 +320,8 @@ class BackupReader:
         number = _HEADER.unpack(header)[1]
         if header != _header(number) or not number:
             raise self._damaged("its header fails its checksum")
-        if number > INCOMPLETE_FORMAT:
-            text = f"{self.name} has format {number}; this kvctl reads format {INCOMPLETE_FORMAT}"
+        if number > FORMAT:
+            text = f"{self.name} has format {number}; this kvctl reads format {FORMAT}"
             raise Invalid(text, "use the kvctl that wrote it, or a newer one")
 
     def _read_manifest(self) -> tuple[Manifest, bytes]:

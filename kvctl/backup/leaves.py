@@ -23,6 +23,14 @@ class NodeLeaves(NamedTuple):
     hinted: LeafSet
 
 
+def shares_a_leaf(first: LeafHashes, second: LeafHashes) -> bool:
+    """Whether two trees have the same versions in some leaf that is not empty."""
+    return any(
+        differing(hashes) & ~differing(hashes, second.get(slot, NO_HASHES))
+        for slot, hashes in first.items()
+    )
+
+
 class LeafPlan:
     """The leaves of all snapshots, beside those of an earlier backup."""
 

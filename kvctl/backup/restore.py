@@ -3,7 +3,7 @@
 Promises: nothing is written into a cluster that has live keys. No node serves a client until every
 node has every block. The same call goes on after any interruption, by what the nodes have noted.
 
-    AskRestore ─► BeginRestore ─► both again ─► RestoreRows, ... ─► EndRestore     each to all members
+    AskRestore ─► BeginRestore ─► both again ─► RestoreRows, ... ─► Annotate ─► EndRestore     each to all members
 
 The second pair dates the restore once no node serves, so that it is later than all that clients have
 done, and finds what they have written meanwhile.
@@ -16,14 +16,18 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
+from kvctl.backup.annotations import cache_warning, predecessor, restored_declarations
 from kvctl.backup.entries import entry_bytes, has_expired
-from kvctl.backup.file import Manifest
+from kvctl.backup.file import BackupSource, Manifest, cluster_id_of
 from kvctl.backup.members import MemberAccess, RateLimit, is_silence, reason, reasons
 from kvctl.client.errors import Invalid, KvError, Refused, Unavailable
+from kvctl.facts.annotations import supports_annotations
+from kvctl.facts.health import reports_of
 from kvctl.output import tally
 from kvnode import config
 from kvnode.core.values.restored import restored_rows
 from kvnode.core.values.rowfile import FileRows, encode_rows
+from kvnode.protocol.annotations import Annotate
 from kvnode.protocol.backup.restores import (
     STAMP_BITS,
     AskRestore,
@@ -36,7 +40,7 @@ from kvnode.protocol.backup.restores import (
     RestoreState,
 )
 from kvnode.protocol.redis.databases import PAGES_HEADER
-from kvnode.protocol.requests import Done
+from kvnode.protocol.requests import ClusterReport, Done
 from kvnode.protocol.ring import Ring, hash_slots, shift_of
 from kvnode.protocol.types import NodeId, WallMillis, time_to_wall
 
@@ -46,6 +50,7 @@ if TYPE_CHECKING:
 Reply = TypeVar("Reply")
 LOOK_S, POLL_S = 0.25, 0.03
 RESTORED = "this backup has been restored into it"
+COLLECTING = "it is still removing the pages of deleted collections"
 WIPE = "start its nodes on empty data directories"
 
 
@@ -59,10 +64,15 @@ class RestorePlan(NamedTuple):
     """Keys that have expired by then are left out."""
     as_rows: bool
     """Whether all nodes take row files. Those of 0.2.0 take entries."""
+    source: BackupSource
 
 
 def plan_restore(
-    members: MemberAccess, manifest: Manifest, *, dry_run: bool = False
+    members: MemberAccess,
+    manifest: Manifest,
+    *,
+    dry_run: bool = False,
+    warn: Callable[[str], None] = lambda _: None,
 ) -> RestorePlan:
     """Look at the cluster. Raises `KvError` if it cannot take this backup.
 
@@ -70,6 +80,7 @@ def plan_restore(
     its first block: otherwise nobody could delete those keys. Not so in a dry run.
     """
     deadline = members.now() + config.RESTORE_WAIT_S
+    fewest_pages = 0
     while True:
         report = members.look()
         ring = report.ring
@@ -81,15 +92,32 @@ def plan_restore(
         progress = _resumed(states, manifest, ring)
         if progress is None and not dry_run and any(state.keys for state in states.values()):
             _abandon(members, states)
-        progress = progress or _fresh(members, states, manifest, ring)
+        # In a cluster without keys, the rows that are left are pages of deleted collections.
+        pages = 0 if progress or dry_run else sum(state.keys for state in states.values())
+        progress = progress or _fresh(members, states, manifest, report)
         _check_size(states, manifest)
         _check_pages(states, manifest)
         waiting = {node: state.waiting for node, state in states.items() if state.waiting}
         waiting |= {n: "it is still storing blocks" for n, state in states.items() if state.queued}
+        if pages:
+            waiting |= {node: COLLECTING for node, state in states.items() if state.keys}
+            if not fewest_pages:
+                warn(f"waiting for the cluster: {COLLECTING}")
+            if not fewest_pages or pages < fewest_pages:
+                fewest_pages = pages
+                deadline = members.now() + config.RESTORE_WAIT_S
         if not waiting:
+            if warning := cache_warning(manifest.source, report):
+                warn(warning)
             earliest = min(state.time for state in states.values())
             as_rows = all(state.queued is not None for state in states.values())
-            return RestorePlan(ring, progress, time_to_wall(earliest), as_rows)
+            return RestorePlan(
+                ring=ring,
+                progress=progress,
+                wall_ms=time_to_wall(earliest),
+                as_rows=as_rows,
+                source=manifest.source,
+            )
         if members.now() >= deadline:
             raise Unavailable(f"the cluster is not ready. {reasons(waiting)}", "kvctl check")
         members.sleep(LOOK_S)
@@ -127,9 +155,13 @@ def _abandon(members: MemberAccess, states: dict[NodeId, RestoreState]) -> None:
 
 
 def _fresh(
-    members: MemberAccess, states: dict[NodeId, RestoreState], manifest: Manifest, ring: Ring
+    members: MemberAccess,
+    states: dict[NodeId, RestoreState],
+    manifest: Manifest,
+    cluster: ClusterReport,
 ) -> RestoreProgress:
-    if copies := sum(state.keys for state in states.values()):
+    ring = cluster.ring
+    if copies := sum(min(report.keys, states[report.id].keys) for report in reports_of(cluster)):
         keys = tally(-(-copies // len(ring.owners[0])), "key")
         text = f"cluster {ring.cluster} is not empty: it has {keys}"
         noted = [state.progress for state in states.values()]
@@ -183,6 +215,8 @@ def restore(
             done(sum(entry.key < PAGES_HEADER for entry in block))
         if sent:
             _confirm(members, plan, sent)
+        if not progress.finished:
+            _annotate(members, plan)
         _ask_all(members, ring, Done, lambda rid, _: EndRestore(rid, progress.stamp))
     except KvError as error:
         error.message = f"the restore is not finished. {error.message}"
@@ -207,6 +241,16 @@ def _begin(members: MemberAccess, plan: RestorePlan) -> RestorePlan:
         error.message = f"nothing was written. {error.message}"
         raise
     return plan._replace(progress=progress)
+
+
+def _annotate(members: MemberAccess, plan: RestorePlan) -> None:
+    """Install the caches, and record the succession. No node serves or opens a snapshot yet."""
+    cluster, source = members.look(), plan.source
+    entries = restored_declarations(source, cluster)
+    if source.origin != cluster_id_of(plan.ring):
+        entries.append(predecessor(source, max(source.taken_ms, plan.wall_ms)))
+    if entries and supports_annotations(cluster):
+        _ask_all(members, plan.ring, Done, lambda rid, _: Annotate(rid, tuple(entries)))
 
 
 def _send(

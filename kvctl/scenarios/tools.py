@@ -111,7 +111,7 @@ def extended(chain: BackupChain | None, snapshot: ClusterSnapshot) -> BackupChai
     writer = BackupWriter(file)
     for entries in snapshot.entries(base=chain.hashes() if chain else None):
         writer.add(entries)
-    source = replace(SOURCE, cluster=snapshot.ring.cluster, taken_ms=snapshot.wall_ms)
+    source = snapshot.source(SOURCE.max_pair_bytes)
     writer.finish(source, snapshot.leaves, BackupBase("", chain.last.identity) if chain else None)
     return BackupChain([*(chain.files if chain else ()), BackupReader(file, "backup")])
 
@@ -177,7 +177,7 @@ class SimTools:
         """The entries of the chain with this snapshot, which is then read whole to compare them."""
         try:
             if self._chain:
-                self._chain.check_successor(snapshot.ring.cluster, snapshot.wall_ms)
+                snapshot.follow(self._chain)
                 self._chain.hashes()
         except Refused:
             self._chain = None

@@ -9,10 +9,11 @@ from hashlib import sha256
 from random import Random, SystemRandom
 
 import msgspec
+from msgspec.structs import replace
 
-from kvctl.backup.file import MAGIC, BackupReader
+from kvctl.backup.file import MAGIC, BackupCaches, BackupReader
 from kvctl.client.errors import Invalid
-from kvctl.scenarios.tools import file_of
+from kvctl.scenarios.tools import SOURCE, file_of
 from kvnode.protocol.backup.restores import BackupEntry, BackupValue
 from tests.harness.kvctl.filefuzz import damaged
 
@@ -52,9 +53,14 @@ def fuzz_backup(seed: int) -> None:
     hashes = {rng.randrange(9): bytes(512)}
     leaves = zlib.compress(damaged(rng, msgspec.msgpack.encode([hashes, {3: rng.getrandbits(64)}])))
     told = {"leaves_bytes": len(leaves), "leaves_sha256": sha256(leaves).hexdigest()}
+    caches = BackupCaches({rng.randrange(20): rng.getrandbits(40)}, rng.randrange(20))
+    cluster_id = rng.randbytes(rng.choice((7, 8))).hex()
+    source = replace(SOURCE, cluster_id=cluster_id, predecessors={"name:a": 1}, caches=caches)
+    named = damaged(rng, msgspec.json.encode(msgspec.json.decode(manifest) | {"source": source}))
     text = msgspec.json.encode(msgspec.json.decode(manifest) | told)
     for data in (
         whole[: -16 - len(manifest)] + leaves + sealed(b"", text)[24:],
+        whole[: -16 - len(manifest)] + sealed(b"", named)[24:],
         damaged(rng, whole),
         sealed(block, rng.choice((manifest, damaged(rng, manifest)))),
     ):

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.backup.file import MAGIC, new_backup, open_backup
+from kvctl.backup.file import MAGIC, BackupCaches, new_backup, open_backup
 from kvctl.client.errors import Invalid, KvError
 from kvctl.scenarios.tools import SOURCE, file_of
 from kvnode import config
@@ -33,7 +33,7 @@ def whole(monkeypatch: pytest.MonkeyPatch) -> bytes:
     return file_of(ENTRIES)
 
 
-@pytest.mark.parametrize("number", [1, 3, 4])
+@pytest.mark.parametrize("number", [1, 3, 4, 5])
 def test_a_stored_backup_opens_in_every_release(number: int) -> None:
     with open_backup(str(FORMAT_1.with_name(f"format-{number}.kvbackup"))) as reader:
         assert [entry for block in reader.blocks() for entry in block] == ENTRIES
@@ -41,6 +41,12 @@ def test_a_stored_backup_opens_in_every_release(number: int) -> None:
     assert (counts.keys, counts.strong_keys, counts.keys_with_expiry) == (4, 3, 1)
     assert (counts.value_bytes, counts.largest_pair_bytes) == (41, 11)
     assert bool(reader.manifest.source.incomplete) == (number == 4)
+    source = reader.manifest.source
+    if number == 5:
+        assert (source.cluster_id, source.predecessors) == ("0123456789abcdef", {"name:sim": 7})
+        assert source.caches == BackupCaches({15: 16_000_000}, 15)
+    else:
+        assert (source.cluster_id, source.predecessors, source.caches) == ("", {}, None)
 
 
 def test_every_flipped_bit_is_noticed() -> None:
@@ -65,8 +71,8 @@ def test_a_missing_block_is_noticed(whole: bytes) -> None:
 
 
 def test_a_newer_format_is_told_from_damage(whole: bytes) -> None:
-    header = MAGIC + struct.pack(">I", 5)
-    with pytest.raises(Invalid, match="has format 5; this kvctl reads format 4"):
+    header = MAGIC + struct.pack(">I", 6)
+    with pytest.raises(Invalid, match="has format 6; this kvctl reads format 5"):
         read(header + struct.pack(">I", zlib.crc32(header)) + whole[16:])
 
 

@@ -277,3 +277,30 @@ def test_a_pair_that_is_too_large_for_the_cluster_is_refused_before_anything_is_
     with pytest.raises(Invalid, match=r"a pair of 201 bytes; the limit of n1 is 100"):
         load(world, [*ENTRIES, BackupEntry(b"z", value(b"x" * 200), ())])
     assert world.well and not back_up(world)
+
+
+def flushed_world():
+    """A cluster without keys that still has the pages of a hash, and the backup of that hash."""
+    world = world_of(3, settings=Settings(allow_flush=True))
+    ask(world, "n1", *(f"HSET h f{n} {'x' * 5_000}" for n in range(10)))
+    entries = back_up(world)
+    ask(world, "n1", "FLUSHALL")
+    assert all(report.live_rows > report.keys for report in SimMembers(world).look().reports)
+    return world, entries
+
+
+def test_a_restore_after_a_flush_waits_until_the_pages_are_collected() -> None:
+    world, entries = flushed_world()
+    load(world, entries)
+    world.run(10_000)
+    assert back_up(world) == entries
+    with pytest.raises(Refused, match=r"it has 1 key\b"):
+        load(world, entries)
+
+
+def test_pages_that_stay_end_the_wait_with_their_cause(monkeypatch) -> None:
+    monkeypatch.setattr(config, "COLLECT_REST_MS", 3_600_000)
+    monkeypatch.setattr(config, "RESTORE_WAIT_S", 3)
+    world, entries = flushed_world()
+    with pytest.raises(Unavailable, match="pages of deleted collections"):
+        load(world, entries)

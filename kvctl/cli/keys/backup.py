@@ -104,8 +104,9 @@ def create(
     """
     from kvctl.backup.chain import dependents, open_chain
     from kvctl.backup.create import HiddenDamage
-    from kvctl.backup.members import reasons
-    from kvctl.cli.keys.backupcreate import base_of, take_backup
+    from kvctl.backup.members import LiveMembers, reasons
+    from kvctl.backup.take import take_backup
+    from kvctl.cli.keys.backupcreate import backup_options, earlier_of
 
     if every is not None:
         if since is not None or allow_incomplete:
@@ -126,12 +127,11 @@ def create(
         risks.append(f"{orphans} cannot be restored without the replaced file")
     with ExitStack() as stack:
         chain = None if since is None else stack.enter_context(open_chain(since))
-        base, hashes = (base_of(chain, target), chain.hashes()) if chain else (None, None)
+        earlier = earlier_of(chain, target) if chain else None
         if not agreed(ctl, "backup.create", what, risks, yes=yes, dry_run=dry_run):
             return
-        take = partial(
-            take_backup, client, target, bytes_per_s, chain, base, hashes, allow_incomplete
-        )
+        options = backup_options(ctl, client, bytes_per_s, allow_incomplete=allow_incomplete)
+        take = partial(take_backup, LiveMembers(client), target, earlier, options)
         try:
             snapshot, manifest = take()
         except HiddenDamage:
@@ -232,7 +232,8 @@ def restore(
     """Restore a backup into an empty cluster, or merge it into a running one.
 
     Without --merge, every node must be up, and the cluster refuses clients until the restore is
-    complete. Exits with 8 if the cluster is not empty.
+    complete. Exits with 8 if the cluster is not empty, and with 9 if a directory has the backups
+    of several clusters: then name one of the files that it lists.
 
     --merge writes the keys that are absent, also those that were deleted on purpose, in all
     databases or that of --db. Run the same command again to resume either kind.
@@ -246,9 +247,10 @@ def restore(
         raise Usage("--as needs --table")
     if table is not None and (overwrite or prefix is not None or ctl.shared.db):
         raise Usage("--table cannot go with --db, --prefix or --overwrite")
+    newest_of = Path(path) if at is None and os.path.isdir(path) else None
     path = _chosen_file(ctl, path, at)
     if not merge:
-        _restore_all(ctl, path, rate, yes=yes, dry_run=dry_run)
+        _restore_all(ctl, path, rate, newest_of, yes=yes, dry_run=dry_run)
         return
     options = MergeOptions(
         db=ctl.shared.db,
@@ -264,17 +266,23 @@ def restore(
         MergeCommand(ctl, chain, options).run(yes=yes)
 
 
-def _restore_all(ctl: Ctl, path: str, rate: str, *, yes: bool, dry_run: bool) -> None:
+def _restore_all(
+    ctl: Ctl, path: str, rate: str, newest_of: Path | None, *, yes: bool, dry_run: bool
+) -> None:
+    """`newest_of` is the directory, if the operator has named neither a file nor a time."""
     from kvctl.backup import restore as restoring
     from kvctl.backup.chain import open_chain
     from kvctl.backup.entries import has_expired
+    from kvctl.backup.folder import check_empty_choice
     from kvctl.backup.members import LiveMembers
 
     bytes_per_s, started = byte_rate(rate), time.monotonic()
     with open_chain(path) as chain:
         manifest, members = chain.manifest, LiveMembers(ctl.client())
         _warn_if_incomplete(ctl, manifest)
-        plan = restoring.plan_restore(members, manifest, dry_run=dry_run)
+        if newest_of:
+            check_empty_choice(newest_of, manifest, ctl.note)
+        plan = restoring.plan_restore(members, manifest, dry_run=dry_run, warn=ctl.note)
         expired = _check(chain, partial(has_expired, wall=plan.wall_ms) if dry_run else None)
         into = f"into cluster {show(plan.ring.cluster)}, of {tally(len(plan.ring.members), 'node')}"
         if plan.progress.loading:
@@ -337,6 +345,8 @@ def backup_view(name: str, path: str, manifest: Manifest, brief: str, **figures:
         **figures,
         "since": manifest.base.path if manifest.base else "",
         "incomplete": source.incomplete,
+        "cluster_id": source.cluster_id,
+        "caches": list(source.caches.budgets) if source.caches else [],
     }
     table = Table(("FIELD", "VALUE"), tuple((field, _cell(value)) for field, value in data.items()))
     return View(name, data, table, brief=brief)

@@ -26,6 +26,7 @@ from kvnode.core.state.outbox import Turn
 from kvnode.core.values.consensus import HEAD_BYTES, decode_register
 from kvnode.core.values.scratch import ScratchFailed
 from kvnode.core.values.store import Hint, Unreadable
+from kvnode.protocol.annotations import Annotations
 from kvnode.protocol.backup.snapshots import (
     NoteBackup,
     OpenSnapshot,
@@ -46,6 +47,8 @@ HintCopies = Callable[[], list[dict[bytes, Hint]]]
 """Copies of the hints that are kept now, one dict for each owner."""
 LAST_BACKUP = "last-backup"
 """The fact that has the moment of the last backup that was finished."""
+ANNOTATIONS = "annotations"
+"""The fact that has the annotations of the cluster."""
 FAILURES = (Unreadable, ScratchFailed, msgspec.MsgspecError)
 
 
@@ -63,6 +66,7 @@ class Snapshot(Struct):
     """Those of the `lost` partitions that its pages leave out."""
     due: Millis
     """When its fence lapses; without a fence, when it counts as abandoned."""
+    annotations: Annotations
     fenced: bool = True
     names_damaged: bool = False
     knows_pages: bool = False
@@ -108,14 +112,25 @@ class OpenSnapshots:
                 lost=lost,
                 omitted=lost.difference(ask.even_lost),
                 due=local.now + ask.fence_ms,
+                annotations=self._annotations(),
                 knows_pages=ask.knows_pages,
             )
             self.open[ask.snapshot] = snapshot
         lost_here = tuple(sorted(snapshot.lost))
         opened = SnapshotOpened(
-            ask.rid, local.routes.epoch, snapshot.wall, lost_here, tells_leaves=True
+            rid=ask.rid,
+            epoch=local.routes.epoch,
+            wall_ms=snapshot.wall,
+            lost=lost_here,
+            tells_leaves=True,
+            annotations=snapshot.annotations,
+            last_backup_ms=self.last_backup,
         )
         return local.outbox.send(client, opened)
+
+    def _annotations(self) -> Annotations:
+        stored = self._local.outbox.fact(ANNOTATIONS)
+        return msgspec.msgpack.decode(stored, type=Annotations) if stored else ()
 
     def on_release(self, client: ClientId, ask: ReleaseSnapshot) -> None:
         """Lift a fence, or drop a snapshot."""

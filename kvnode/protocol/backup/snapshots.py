@@ -15,6 +15,7 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta
 
 from kvnode import config
+from kvnode.protocol.annotations import Annotations
 from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.types import WireKey
 from kvnode.protocol.wire import Blob, Count, Rid, Wire
@@ -53,6 +54,10 @@ class SnapshotOpened(Wire, frozen=True, tag=111):
     """Partitions in which this node may lack acknowledged writes. Its pages leave them out."""
     tells_leaves: bool = False
     """Whether it knows `ReadLeaves`, `SelectLeaves` and `NoteBackup`. Release 0.2.0 does not."""
+    annotations: Annotations = ()
+    """Those of this moment. Releases before 0.6.0 have them only in their reports."""
+    last_backup_ms: Count = 0
+    """Its `wall_ms` in the last backup that was finished; 0 if unknown."""
 
 
 class ReleaseSnapshot(Wire, frozen=True, tag=112):
