@@ -103,6 +103,22 @@ overload. The node shares its room by names."""
 TOGETHER_MAX = 256
 """Most pipelined commands that are carried out as one function, transaction or reading."""
 
+TRANSACTION_BYTES, TRANSACTION_BYTES_MIN = 128 * 1024 * 1024, 64 * 1024 * 1024
+"""The default of the setting `max_transaction_bytes`, and its least value: an export needs so much."""
+
+GROUP_BYTES_MAX = 8 * 1024 * 1024
+"""The same for commands that are carried out together only for speed. Beyond it they go in smaller groups."""
+
+REPLY_ELEMENT_BYTES = 32
+"""What each element of a reply counts toward those limits, beside its own bytes."""
+
+LARGE_READS_MAX, ASKED_BYTES_MAX = 4, 64 * 1024 * 1024
+"""In place of `ASKED_MAX`: reads of large collections, and the bytes that plain reads could return."""
+
+BARRIER_QUIET_MS, BARRIER_MS_MAX = 50, 2_000
+"""The error of a refused read is withheld until its client has sent nothing for the first time, and at
+most for the second. What arrives until then was sent without knowing of it."""
+
 PATTERNS_KEPT = 64
 """Glob patterns that stay parsed, so that a scan parses its own once."""
 

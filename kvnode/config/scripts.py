@@ -43,6 +43,9 @@ SCRIPT_WAIT_S = 10.0
 COMBINED_KEYS_MAX = 1_024
 """Keys of one union, intersection or difference: one turn unpacks them all. More are refused."""
 
+COMBINED_ELEMENTS_MAX = 3_000_000
+"""Elements of all its keys. More are refused."""
+
 PICKED_BYTES_MAX = 4 * 1024 * 1024
 """Longest reply of SRANDMEMBER and the like with a negative count. A longer one is refused."""
 

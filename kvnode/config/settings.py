@@ -9,6 +9,7 @@ from __future__ import annotations
 import msgspec
 
 from kvnode.config.collections import PAGE_BYTES_MAX, PAGE_BYTES_MIN
+from kvnode.config.fronts import TRANSACTION_BYTES, TRANSACTION_BYTES_MIN
 from kvnode.config.healing import HINTS_PER_S_CEILING
 from kvnode.config.requests import AVOID_MS, WRITE_DEADLINE_MAX_MS, WRITE_DEADLINE_MIN_MS
 from kvnode.config.versions import PAIR_BYTES_CEILING
@@ -116,6 +117,10 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     """The size of the pages that this node writes of a large collection. A collection gets pages
     once it is a quarter larger than one, or exceeds `max_pair_bytes`."""
 
+    max_transaction_bytes: int = TRANSACTION_BYTES
+    """The plain values that one command, transaction or script may read; and its replies together with
+    the strings that it writes. The node needs about five times as much memory for it."""
+
     def lasts(self, asked_ms: int) -> int:
         """How long a request may live: as was asked, by default `deadline_ms`, never beyond the
         write deadline.
@@ -148,6 +153,8 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
             found.append(
                 f"page_bytes must be {PAGE_BYTES_MIN}..{PAGE_BYTES_MAX}, not {self.page_bytes}"
             )
+        if self.max_transaction_bytes < TRANSACTION_BYTES_MIN:
+            found.append(f"max_transaction_bytes must be at least {TRANSACTION_BYTES_MIN}")
         if not 1 <= self.background_percent <= 100:
             found.append(f"background_percent must be 1..100, not {self.background_percent}")
         if self.redis_mode not in ("strong", "quorum", "eventual"):

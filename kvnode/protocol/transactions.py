@@ -37,8 +37,13 @@ KEY_LOCKED = "transactions kept this key locked until the deadline passed"
 CONTENDED = (KEYS_IN_USE, KEYS_CHANGING, KEY_LOCKED)
 """The messages of requests that have failed because of other requests."""
 
+TOO_LARGE_TRANSACTION = "the transaction has"
+"""How the error begins for too many keys or commands."""
+
 SCRIPT = b"EVAL"
 """The function of a step that is a Lua script (`fronts/redis/scripts`). Without keys, its key is empty."""
+READS_ONLY = b"ro"
+"""How the second argument of a script begins that may not write."""
 
 
 class KeyStep(Struct, frozen=True, array_like=True, gc=False):
@@ -75,6 +80,8 @@ class Transact(Wire, frozen=True, tag=35):
     """In place of steps: a GET of each of these keys."""
     messages: tuple[Publication, ...] = ()
     """Published after the commit. Their numbers of receivers follow the replies of the steps."""
+    grouped: bool = False
+    """The steps are separate commands, which are sent again in smaller groups if they need much memory."""
 
     mode: ClassVar[int] = STRONG
 
@@ -98,6 +105,10 @@ class Transact(Wire, frozen=True, tag=35):
             *keys | dict.fromkeys(chain(self.watched, *filter(None, map(_more_of, self.steps))))
         ]
 
+    def bytes_max(self, settings: config.Settings) -> int:
+        """The most bytes that it may read, and return."""
+        return config.GROUP_BYTES_MAX if self.grouped else settings.max_transaction_bytes
+
     def with_steps(self) -> Transact:
         """The same transaction with a step for each of `gets`."""
         steps = self.steps or tuple([KeyStep(key, b"GET") for key in self.gets])
@@ -114,5 +125,5 @@ def transaction_problem(keys: list[bytes], steps: int) -> str:
         ("commands", steps, config.TRANSACTION_STEPS_MAX),
     ):
         if count > most:
-            return f"the transaction has {count} {what}; the limit is {most}"
+            return f"{TOO_LARGE_TRANSACTION} {count} {what}; the limit is {most}"
     return ""

@@ -102,6 +102,7 @@ class Doors:
         self.oversized = Oversized()
         self.paged_keys: Container[bytes] = ()
         """Keys that the node expects to have large collections."""
+        self.largest_pair_bytes: Callable[[], int] = lambda: config.PAIR_BYTES_CEILING
         self.warnings: list[tuple[str, str]] = []
         """Kinds and texts of events. The loop takes them out, and logs them."""
         self.usage_of: Callable[[Guest], ClientUsage] = lambda _: ClientUsage()
@@ -140,6 +141,8 @@ class Doors:
         """Connections that can go on in the next turn, although nothing arrives for them."""
         self._counted_at: Millis = 0
         """When the commands of each door were counted last."""
+        self._withheld: dict[Guest, Millis] = {}
+        """Connections whose replies are withheld, and until when at most; 0 in the first turn."""
         self._stopping = False
         self._lingering = LingeringSockets()
 
@@ -255,6 +258,8 @@ class Doors:
             self._close(self._dismissed.pop())
         if self._stopping:
             self._lingering.tend(now)
+        if self._withheld:
+            self._release_withheld(now)
         if self._resting:
             for fd in [fd for fd, until in self._resting.items() if until <= now]:
                 del self._resting[fd]
@@ -264,6 +269,32 @@ class Doors:
             self._counted_at = now
             for door in self._doors.values():
                 door.count(passed)
+
+    def _release_withheld(self, now: Millis) -> None:
+        """Tell those clients of their refused reads that have stopped sending."""
+        for guest, until in list(self._withheld.items()):
+            if not until:  # its socket may not have been read for a while
+                self._withheld[guest] = now + config.BARRIER_MS_MAX
+            elif now >= min(until, guest.heard_at + config.BARRIER_QUIET_MS):
+                del self._withheld[guest]
+                if self._crowded and guest.backlog:
+                    guest.desk.connection.refuse()  # nobody knows what else it has sent
+                guest.withheld = False
+                guest.barred = len(guest.backlog)
+                self._tend_barrier(guest)
+                self._resumed[guest] = None
+                self._flush(guest, now)
+
+    def _tend_barrier(self, guest: Guest) -> None:
+        """Withhold the error of a refused read, or lift the barrier once it has done its work."""
+        connection = guest.desk.connection
+        if connection.barrier is not None and connection.barrier.grown:
+            connection.barrier.grown = False
+            guest.withheld = True
+            self._withheld.setdefault(guest, 0)
+            self._watch(guest)
+        elif not (guest.withheld or guest.barred):
+            connection.lift_barrier()
 
     @property
     def _kept_bytes(self) -> int:
@@ -359,6 +390,8 @@ class Doors:
             )
             desk.connection.port = door.counts
             desk.paged_keys = self.paged_keys
+            desk.largest_pair_bytes = self.largest_pair_bytes
+            desk.connection.buffered = True
             if self._admit is not None:
                 try:
                     connection = self._admit(door.protocol, connection, desk.connection)
@@ -393,9 +426,11 @@ class Doors:
         """
         door, speaker, guest.moved_at = guest.door, guest.desk.connection, now
         door.received_bytes += len(data)
+        guest.heard_at = now
         if self._stopping and data:
             return []  # read all the same, for a client that reads only after it has written
-        if data and not (guest.out or guest.backlog or speaker.lone or now < self._shares_from):
+        busy = guest.out or guest.backlog or guest.withheld or speaker.lone
+        if data and not (busy or now < self._shares_from):
             speaker.receive_alone(data)
             if speaker.lone is not None:
                 self._rid = rid = self._rid + 1
@@ -428,7 +463,9 @@ class Doors:
 
     def _pauses(self, guest: Guest) -> bool:
         """Whether a client's commands must wait until it reads."""
-        return guest.behind and (self._crowded or guest.unsent > len(guest.backlog))
+        return guest.behind and (
+            guest.withheld or self._crowded or guest.unsent > len(guest.backlog)
+        )
 
     def _parses(self, guest: Guest) -> bool:
         """Whether more of a client's backlog can be parsed. Refused commands are only counted."""
@@ -441,8 +478,10 @@ class Doors:
         """Go on with what was held back. A refused connection ends when all is said."""
         data, speaker = b"", guest.desk.connection
         if self._parses(guest):
-            data = bytes(guest.backlog[: config.READ_BYTES])
-            del guest.backlog[: config.READ_BYTES]
+            size = min(guest.barred or config.READ_BYTES, config.READ_BYTES)
+            data = bytes(guest.backlog[:size])
+            del guest.backlog[:size]
+            guest.barred = max(guest.barred - size, 0)
         elif (
             speaker.refused and speaker.idle and not (guest.out or speaker.refusals or guest.ended)
         ):
@@ -458,6 +497,8 @@ class Doors:
         guest.paused = bool(guest.out) and self._pauses(guest)
         errand = guest.desk.take(wall, paused=guest.paused)
         guest.closes = guest.closes or errand.closes
+        if guest.desk.connection.barrier is not None:
+            self._tend_barrier(guest)
         if errand.output:
             if not guest.out:
                 guest.moved_at = now
@@ -569,6 +610,8 @@ class Doors:
         self._buffered += len(guest.out) - before
 
     def _flush(self, guest: Guest, now: Millis) -> None:
+        if guest.withheld:
+            return self._watch(guest)
         try:
             while guest.out and (sent := guest.socket.send(guest.out)):
                 del guest.out[:sent]
@@ -601,7 +644,9 @@ class Doors:
             listens = not (guest.backlog and self._crowded)
         else:
             listens = not (self._crowded if guest.behind else speaker.full or guest.backlog)
-        events = (IN if listens and not guest.ended else 0) | (OUT if guest.out else 0)
+        events = (IN if listens and not guest.ended else 0) | (
+            OUT if guest.out and not guest.withheld else 0
+        )
         (self._unread.add if guest.out or guest.backlog else self._unread.discard)(fd)
         unpaused = guest.paused and not self._pauses(guest)
         if unpaused or self._parses(guest) or (speaker.refused and speaker.idle and not guest.out):
@@ -636,6 +681,7 @@ class Doors:
             if farewell := guest.desk.close():
                 self._asked.append((guest.name, farewell))
             self._unread.discard(fd)
+            self._withheld.pop(guest, None)
             guest.drop_output()
             self._select(guest, 0)
             if self._stopping:

@@ -79,8 +79,8 @@ class Guest:
     """One connection."""
 
     __slots__ = (
-        "backlog", "closes", "desk", "door", "ended", "events", "moved_at", "name", "out", "paused",
-        "peer", "queue", "since", "socket", "usage",
+        "backlog", "barred", "closes", "desk", "door", "ended", "events", "heard_at", "moved_at",
+        "name", "out", "paused", "peer", "queue", "since", "socket", "usage", "withheld",
     )  # fmt: skip
 
     def __init__(
@@ -104,6 +104,12 @@ class Guest:
         """Whether its commands were held back when it was served last."""
         self.moved_at = now
         """When it last took or sent anything."""
+        self.heard_at = now
+        """When it last sent anything."""
+        self.withheld = False
+        """Whether its replies wait until it has stopped sending (`fronts/common/barrier.py`)."""
+        self.barred = 0
+        """The bytes at the head of `backlog` that it has sent without knowing of a refused read."""
         self.events = IN
         """What its socket is watched for; 0 while it is not, and once it is closed."""
         self.ended = False
@@ -139,8 +145,8 @@ class Guest:
 
     @property
     def behind(self) -> bool:
-        """Whether it has more replies to take than a client that reads has."""
-        return self.unsent > config.UNSENT_BYTES_MAX
+        """Whether it has more replies to take than a client that reads has, or cannot take any."""
+        return self.withheld or self.unsent > config.UNSENT_BYTES_MAX
 
     def visitor(self, now: Millis) -> Visitor:
         """This connection, for CLIENT LIST."""

@@ -77,6 +77,7 @@ class Loop:
             self._local.requests.doors = doors.counts
             self._local.requests.collect = doors.collect
             doors.paged_keys = self._local.paged_keys.hinted
+            doors.largest_pair_bytes = lambda: node.local.caches.largest_pair_bytes
         self._local.activity.directory = ConnectedClients(self._sockets, doors)
         self._monitor = monitor
         self.recorder: Recorder | None = None

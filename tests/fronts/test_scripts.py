@@ -126,10 +126,10 @@ def test_a_loop_that_waits_for_an_undeclared_key_ends(ask) -> None:
     assert ask("EVAL", "while not redis.call('get', 'flag') do end return 1", 0) == 1
 
 
-def test_a_write_over_the_limit_fails_where_it_is_called(ask) -> None:
+def test_a_write_over_the_limit_fails_the_whole_script(ask) -> None:
     script = "redis.call('set', KEYS[1], 'a') redis.call('append', KEYS[1], ('x'):rep(10000))"
     assert "max_pair_bytes" in ask("EVAL", script, 1, "k")
-    assert ask("GET", "k") == b"a"
+    assert ask("GET", "k") is None
 
 
 def test_a_call_may_have_as_many_arguments_as_unpack_gives(ask) -> None:

@@ -7,6 +7,7 @@ comes back decided by consensus.
     registry.py    what a protocol declares, and the table that a node is handed
     builtin.py     GET, DEL, and the reads and writes of transactions
     together.py    several commands on one key as one
+    replies.py     the replies of a transaction, and when it fails as a whole
     evaluation.py  scripts: jobs for the Lua process, and the write of what one has made
     unpacked.py    collections that stay unpacked between commands
     paged/         collections that are larger than a pair

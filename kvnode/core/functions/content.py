@@ -36,10 +36,21 @@ class Simple(Struct, frozen=True, tag="simple"):
     text: str
 
 
-class Problem(Struct, frozen=True, tag="problem"):
+class Problem(Struct, frozen=True, tag="problem", omit_defaults=True):
     """An error, as the client's protocol spells it. Each character is one byte of it (Latin-1)."""
 
     text: str
+    aborts: bool = False
+    """Whether Redis would have carried the command out. Applications do not expect such an error, so it
+    fails their whole transaction or script (`replies.py`)."""
+    unread: bool = False
+    """Whether the client has not got what it asked for, and may be about to delete it
+    (`fronts/common/barrier.py`)."""
+
+
+def refused_read(text: str) -> Problem:
+    """The error of a command that would read, copy or return more than a limit of ours allows."""
+    return Problem(text, aborts=True, unread=True)
 
 
 class Pairs(Struct, frozen=True, tag="pairs"):
@@ -124,7 +135,8 @@ EXCEEDS = {
 """Kind of value -> how the error for its size begins."""
 TOO_LARGE = Problem(
     f"{EXCEEDS[STRING]}: key and value may never have more than {config.PAIR_BYTES_CEILING} bytes "
-    f"({PAIR_SETTING})"
+    f"({PAIR_SETTING})",
+    aborts=True,
 )
 """What a function says, which does not know the node's limit."""
 NEEDS_PAGES = Problem("ERR this needs the pages of a large collection: send it as a transaction")
@@ -209,7 +221,8 @@ def size_problem(
 
 def too_large(limit: int, kind: int = STRING) -> Problem:
     """The error for a key and value of more than `limit` bytes."""
-    return Problem(f"{EXCEEDS[kind]}: key and value may have {limit} bytes ({PAIR_SETTING})")
+    text = f"{EXCEEDS[kind]}: key and value may have {limit} bytes ({PAIR_SETTING})"
+    return Problem(text, aborts=True)
 
 
 def is_too_large(problem: Problem) -> bool:

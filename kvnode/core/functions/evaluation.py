@@ -13,6 +13,7 @@ from typing import final
 import msgspec
 from msgspec import Struct
 
+from kvnode import config
 from kvnode.core.functions.content import (
     GONE,
     SYNTAX,
@@ -60,6 +61,8 @@ class ScriptJob(Struct, array_like=True, gc=False):
     """Pages of the large collections among `contents`, by their digests."""
     caches: tuple[int, ...] = ()
     """The databases that are caches."""
+    bytes_max: int = config.TRANSACTION_BYTES
+    """The most bytes of the replies and new strings of all its transactions."""
 
 
 class ScriptResult(Struct, array_like=True, gc=False):
@@ -79,10 +82,10 @@ class ScriptResult(Struct, array_like=True, gc=False):
     """Undeclared keys that a script has used, and that the job lacks."""
     missing_pages: dict[bytes, bytes] | None = None
     """Key -> digest. If any key or page is missing, nothing else of this result counts."""
-    refusal: str = ""
+    refusal: Problem | None = None
     """Why the changes cannot be stored. It replaces all replies."""
     exceeded: bool = False
-    """Whether a command was refused for what all transactions have read together."""
+    """Whether a command was refused for what all transactions have used together."""
 
 
 _encode = msgspec.msgpack.Encoder().encode

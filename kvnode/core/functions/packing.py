@@ -49,7 +49,7 @@ def _typed(plain: Any) -> Reply:
         case "simple":
             return Simple(plain["text"])
         case "problem":
-            return Problem(plain["text"])
+            return Problem(plain["text"], "aborts" in plain, "unread" in plain)
         case "set":
             return Unordered(tuple(map(_typed, plain["items"])))
         case "null":

@@ -25,11 +25,12 @@ from kvnode.core.functions.content import (
     Reply,
 )
 from kvnode.core.functions.paged import parts
+from kvnode.core.functions.replies import Replies
 from kvnode.core.functions.unpacked import as_stored, with_room
 from kvnode.protocol.redis.kinds import HEAD_KINDS
 
 T = TypeVar("T")
-UNKNOWN = Outcome(Problem("ERR this node does not know that function"))
+UNKNOWN = Outcome(Problem("ERR this node does not know that function", aborts=True))
 """Another node may be newer, and ask for a function that came later."""
 
 
@@ -149,27 +150,37 @@ class Functions:
         steps: Sequence[KeyedStep],
         contents: Mapping[bytes, Content],
         single: Callable[[KeyedStep, Content], Outcome],
+        limit: int = config.TRANSACTION_BYTES,
     ) -> tuple[tuple[Reply, ...], Changes]:
-        """The replies of all steps, and what they write. single: carries out a step on one key."""
-        held, replies = dict(contents), []
+        """The replies of all steps, and what they write. Raises `Refused` if they fail as a whole.
+
+        single: carries out a step on one key. limit: the most bytes of replies and new values.
+        """
+        held, replies = dict(contents), Replies(limit)
         changed: Changes = {}
         for step in steps:
-            if step.function in self.several:
-                keys = (step.key, *step.more)
-                held |= {key: as_stored(held[key]) for key in keys}
-                try:
-                    _refuse_heads(keys, held)
-                    reply, changes = self.several[step.function](keys, step.args, held)
-                except Refused as refused:
-                    reply, changes = refused.problem, {}
-            else:
-                held[step.key] = content = self.ready_for(step.function, step.args, held[step.key])
-                reply, after = single(step, content)
-                changes = {} if after is None else {step.key: after}
-            replies.append(reply)
+            reply, changes = self.run_step(step, held, single)
+            replies.count_writes(changes, changed)
+            replies.add(reply)
             held |= changes
             changed |= changes
-        return tuple(replies), {key: as_stored(content) for key, content in changed.items()}
+        return tuple(replies.items), {key: as_stored(content) for key, content in changed.items()}
+
+    def run_step(
+        self, step: KeyedStep, held: Changes, single: Callable[[KeyedStep, Content], Outcome]
+    ) -> tuple[Reply, Changes]:
+        """One of those steps. It may unpack a collection in `held`, and its changes may be unpacked."""
+        if step.function not in self.several:
+            held[step.key] = content = self.ready_for(step.function, step.args, held[step.key])
+            outcome = single(step, content)
+            return outcome.reply, {} if outcome.content is None else {step.key: outcome.content}
+        keys = (step.key, *step.more)
+        held |= {key: as_stored(held[key]) for key in keys}
+        try:
+            _refuse_heads(keys, held)
+            return self.several[step.function](keys, step.args, held)
+        except Refused as refused:
+            return refused.problem, {}
 
 
 def _needs_pages(content: Content, args: Sequence[bytes], now: int) -> Outcome:

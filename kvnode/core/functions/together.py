@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
+from kvnode import config
 from kvnode.core.functions.content import (
     NEEDS_PAGES,
     Content,
@@ -18,14 +19,14 @@ from kvnode.core.functions.content import (
     Outcome,
     Problem,
     Refused,
-    Reply,
     table,
     version_of,
 )
+from kvnode.core.functions.replies import OverBudget, Replies
 from kvnode.core.functions.unpacked import as_stored
 
 Prepare = Callable[[bytes, Sequence[bytes], Content], Content]
-UNREADABLE = Problem("ERR this node cannot read that transaction")
+UNREADABLE = Problem("ERR this node cannot read that transaction", aborts=True)
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(tuple[bytes, tuple[bytes, ...]])
@@ -64,17 +65,20 @@ def _together(single: Mapping[bytes, Function], ready_for: Prepare) -> Function:
     def run(content: Content, args: Sequence[bytes], now: int) -> Outcome:
         if args[0] not in (b"", version_of(content)):
             return Outcome(None)
-        replies: list[Reply] = []
+        replies = Replies(max(config.GROUP_BYTES_MAX, 2 * config.PAIR_BYTES_CEILING))
         written: Content | None = None
         for name, rest in _steps(args[1:], single):
             content = ready_for(name, rest, content)
             reply, after = single[name](content, rest, now)
             if reply is NEEDS_PAGES:
                 return Outcome(reply)
-            replies.append(reply)
+            try:
+                replies.add(reply)
+            except OverBudget:
+                return Outcome(NEEDS_PAGES)  # its coordinator evaluates it, and sends no reply on
             if after is not None:
                 written = content = after._replace(cas=-1)  # which no client can name
-        return Outcome(tuple(replies), written and as_stored(written))
+        return Outcome(tuple(replies.items), written and as_stored(written))
 
     return run
 

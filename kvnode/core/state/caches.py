@@ -51,6 +51,11 @@ class Caches:
         """The most bytes of a stored key and its value, in mode `strong`."""
         return config.PAIR_BYTES_CEILING if self.has(key) else self._settings.max_pair_bytes
 
+    @property
+    def largest_pair_bytes(self) -> int:
+        """The same for any key."""
+        return config.PAIR_BYTES_CEILING if self.budgets else self._settings.max_pair_bytes
+
     def grace_ms(self, key: bytes) -> int:
         """The grace of a deleted register."""
         if self.budgets and self.has(key):

@@ -18,6 +18,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
+from kvnode.core.functions.replies import over_budget
 from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Transact, Written
@@ -62,6 +63,8 @@ class Task(Struct, eq=False):
     """Request id -> its answer. Invariant: between turns one is missing of those that were sent."""
     sent: int = 0
     failure: Failed | None = None
+    received: int = 0
+    """The bytes of the values among `answers`."""
     given_up: Millis = 0
     """When no answer can come any more. One may be lost while this node checks its own disk."""
 
@@ -110,6 +113,7 @@ class Tasks:
         task.asks, task.sent = asks, 0
         if task.answers:
             task.answers, task.failure = {}, None
+            task.received = 0
         self.transactions += task.of_transaction
         self._send(task, config.TRANSACTION_ASKED_MAX)
 
@@ -136,6 +140,8 @@ class Tasks:
         task.answers[answer.rid] = answer
         if type(answer) is Failed:
             task.failure = answer
+        elif task.sent < len(task.asks):
+            self._count(task, answer)
         if task.sent < len(task.asks) and task.failure is None:
             self._send(task, 1)
         elif len(task.answers) == task.sent:
@@ -143,6 +149,16 @@ class Tasks:
             unsent = task.failure or answer
             self._advance(task, [task.answers.get(ask.rid, unsent) for ask in task.asks])
         return None
+
+    def _count(self, task: Task, answer: Outcome) -> None:
+        """Send no further request once the answers take too much memory."""
+        if type(answer) is Got:
+            task.received += len(answer.record)
+        elif type(answer) is Written:
+            task.received += len(answer.reply)
+        limit = self._local.settings.max_transaction_bytes
+        if task.received > limit:
+            task.failure = Failed(0, 0, Error.INVALID, over_budget(limit).text.removeprefix("ERR "))
 
     def on_tick(self, now: Millis) -> None:
         """Serve the timers, and give up the requests whose answers are lost."""

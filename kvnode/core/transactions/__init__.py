@@ -6,6 +6,7 @@ on disk: if it dies, whoever meets one of its intents finishes or aborts the tra
 locking.py       the protocol of writes: hold, commit, release. Read this first
 queueing.py      transactions of one node that share a key wait for each other, and run as one
 moment.py        the one time at which the steps of a transaction are carried out
+sizes.py         whether the values of many keys fit into memory
 snapshots.py     transactions that only read, and the locked rows of a scan
 scripts.py       transactions with Lua scripts or large collections: a queue for each set of keys
 evaluator.py     runs a batch of those until it has its pages

@@ -30,6 +30,7 @@ from kvnode.core.transactions.collector import PageCollector
 from kvnode.core.transactions.locking import IntentWrites, is_committed, reply_of
 from kvnode.core.transactions.queueing import TransactionQueue
 from kvnode.core.transactions.scripts import Scripts
+from kvnode.core.transactions.sizes import values_problem
 from kvnode.core.transactions.snapshots import CHANGING, Snapshots, replies_at_once
 from kvnode.core.transactions.wholevalues import WholeValues
 from kvnode.protocol.messages import Error, Failed, Put, Scanned, Written
@@ -93,6 +94,8 @@ class Transactions:
             refusal = Error.REFUSED, f"{local.me} is no member of this cluster: ask one that is"
         elif self.tasks.transactions + len(self._queue.waiting) >= config.TRANSACTIONS_MAX:
             refusal = Error.OVERLOADED, f"{config.TRANSACTIONS_MAX} transactions are under way here"
+        elif len(keys) > 1 and (too_much := values_problem(local, ask, keys)):
+            return self._answer(client, ask.rid, too_much)
         elif ask.messages:
             return self.tasks.start(self._publishing(client, ask))
         elif SCRIPT not in functions:
@@ -162,9 +165,7 @@ class Transactions:
     ) -> None:
         """Answer from the records that the keys held at one moment. Without them, begin a task."""
         if records is not None:
-            result = replies_at_once(
-                ask, keys, records, self._local.cluster_wall, self._local.functions
-            )
+            result = replies_at_once(self._local, ask, keys, records)
             if result is not CHANGING:
                 return self._after_first_try(client, ask, result)
         return self.tasks.start(self._transact(client, ask.with_steps(), keys, deadline))
@@ -199,7 +200,7 @@ class Transactions:
         """Carry out a transaction that only reads."""
         snapshots = Snapshots(self._local, self._rids, deadline)
         if ask.pipelined and not ask.watched:
-            return answer((yield from snapshots.in_order(ask.steps)))
+            return answer((yield from snapshots.in_order(ask)))
         while (result := (yield from snapshots.at_one_moment(ask, ask.keys))) is CHANGING:
             if snapshots.unlockable is not None:
                 return answer(snapshots.unlockable)

@@ -16,8 +16,9 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions import Content
-from kvnode.core.functions.content import Changes
+from kvnode.core.functions.content import Changes, Problem, refused_read
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
+from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.paged import paging
 from kvnode.core.functions.paged.reader import READS_TOO_MUCH
 from kvnode.core.state.local import Local
@@ -39,8 +40,8 @@ Evaluated: TypeAlias = tuple[tuple[bytes, ...], Changes, Time] | MoreKeys | Fail
 that must be dated."""
 
 NO_LUA = Failed(0, 0, Error.OVERLOADED, "the Lua process of this node did not answer in time")
-TOO_MANY_RUNS = (
-    f"the script still needed further keys or pages after {config.SCRIPT_RUNS_MAX} runs: name its "
+TOO_MANY_RUNS = refused_read(
+    f"ERR the script still needed further keys or pages after {config.SCRIPT_RUNS_MAX} runs: name its "
     "keys in KEYS, or let it do less. It has written nothing"
 )
 _version_of = attrgetter("cas")
@@ -63,9 +64,16 @@ class Batch(Struct, eq=False, gc=False):
     """Whether it was refused for what may be the fault of one transaction."""
 
 
-def refusal_of(text: str) -> Failed:
+def failure_of(problem: Problem) -> Failed:
     """An error that another attempt would have, too."""
-    return Failed(0, 0, Error.INVALID, text.removeprefix("ERR "))
+    return Failed(0, 0, Error.INVALID, problem.text.removeprefix("ERR "))
+
+
+def refusal_of(batch: Batch, problem: Problem) -> Evaluated:
+    """The outcome of a batch that cannot be carried out. Several transactions are then tried singly."""
+    if len(batch.requests) > 1:
+        return failure_of(problem)
+    return (pack_reply(problem),), {}, 0
 
 
 class Evaluator:
@@ -98,7 +106,7 @@ class Evaluator:
                 if stop := (yield from self._after_discarded(batch, job, result)):
                     return stop
             elif result.refusal or (result.exceeded and len(batch.requests) > 1):
-                return refusal_of(result.refusal or READS_TOO_MUCH.text)
+                return refusal_of(batch, result.refusal or READS_TOO_MUCH)
             elif not result.messages or self._stage_messages(batch, job, result):
                 break
             job = replace(job, rid=self._rids.next())
@@ -128,6 +136,7 @@ class Evaluator:
         job.may_page = local.protocol >= PAGED_PROTOCOL
         job.disk_full = bool(local.store.fullness or local.peers.full)
         job.pages = batch.pages
+        job.bytes_max = ask.bytes_max(local.settings) if len(steps) == 1 else config.GROUP_BYTES_MAX
         if local.caches.budgets:
             job.caches = tuple(local.caches.budgets)
         if batch.has_scripts:
@@ -138,16 +147,16 @@ class Evaluator:
 
     def _after_discarded(
         self, batch: Batch, job: ScriptJob, result: ScriptResult
-    ) -> Steps[MoreKeys | Failed | None]:
+    ) -> Steps[Evaluated | None]:
         """Fetch the pages that a run has lacked. Ends with None if the job can run again."""
         batch.discarded_runs += 1
         if batch.discarded_runs >= config.SCRIPT_RUNS_MAX:
-            return refusal_of(TOO_MANY_RUNS)
+            return refusal_of(batch, TOO_MANY_RUNS)
         if not result.missing_pages:
             batch.micros = job.micros
             return MoreKeys(result.missing_keys)
         if sum(map(len, batch.pages.values())) > 2 * config.PAGES_READ_BYTES_MAX:
-            return refusal_of(READS_TOO_MUCH.text)
+            return refusal_of(batch, READS_TOO_MUCH)
         return (yield from self.copies.fetch(result.missing_pages, batch.pages))
 
     def _stage_messages(self, batch: Batch, job: ScriptJob, result: ScriptResult) -> bool:

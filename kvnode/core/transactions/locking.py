@@ -34,7 +34,7 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions import GONE, Content, Problem, Reply, builtin, pack_step
-from kvnode.core.functions.content import NEEDS_PAGES, Changes
+from kvnode.core.functions.content import NEEDS_PAGES, Changes, Refused
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.functions.registry import Functions
 from kvnode.core.functions.stored import digest_of_write, stored
@@ -43,6 +43,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
 from kvnode.core.tasks.scheduler import Outcome, Steps
 from kvnode.core.transactions.moment import moment_of
+from kvnode.core.transactions.sizes import values_problem
 from kvnode.protocol.messages import Error, Failed, Put, Written
 from kvnode.protocol.redis.kinds import COLLECTIONS
 from kvnode.protocol.redis.pages import PAGED_PROTOCOL, plain_bytes_max
@@ -256,6 +257,8 @@ class Attempt:
         self._others += keys
         if problem := transaction_problem([self._first, *self._others], 0):
             return Failed(0, 0, Error.INVALID, problem)
+        if too_much := values_problem(self._local, self._ask, self._others):
+            return too_much
         if min(keys) < self._first:
             return SMALLER_KEY
         self._deadline += config.PAGE_MS * len(keys)
@@ -274,14 +277,7 @@ class Attempt:
             return EXPIRING
         self._wall = wall
         if evaluate is None:
-            plain = self._local.functions.run(
-                self._ask.steps,
-                contents,
-                lambda step, held: self._local.functions.apply(
-                    step.function, step.args, held, wall
-                ),
-            )
-            return NEEDS_PAGES if self._needs_pages(*plain) else plain
+            return self._run_plain(contents, wall)
         began = self._local.now
         dated = {key: held._replace(cas=self._versions[key]) for key, held in contents.items()}
         evaluated = yield from evaluate(dated, wall)
@@ -290,6 +286,21 @@ class Attempt:
             return evaluated
         replies, changes, self._writes.after = evaluated
         return replies, changes
+
+    def _run_plain(
+        self, contents: Mapping[bytes, Content], wall: WallMillis
+    ) -> tuple[Reply, Changes] | Problem:
+        functions = self._local.functions
+        try:
+            plain = functions.run(
+                self._ask.steps,
+                contents,
+                lambda step, held: functions.apply(step.function, step.args, held, wall),
+                self._ask.bytes_max(self._local.settings),
+            )
+        except Refused as refused:
+            return refused.problem
+        return NEEDS_PAGES if self._needs_pages(*plain) else plain
 
     def _needs_pages(self, replies: Sequence[Reply], changes: Changes) -> bool:
         """Whether a step has met a head, or a collection is to get one."""

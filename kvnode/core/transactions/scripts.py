@@ -259,10 +259,8 @@ class Scripts:
             self._restarted.update(_checksums(batch))
         if evaluated is not STALE_HEAD:
             return evaluated
-        if len(batch.requests) > 1:
-            return refusal_of(DAMAGED.text)
         # If this is committed, the head was locked all the time, and so the page is lost.
-        return (pack_reply(DAMAGED),), {}, 0
+        return refusal_of(batch, DAMAGED)
 
     def _without_lock(
         self, batch: Batch, key: bytes, timeout: int, rank: Time, promised: bool

@@ -13,8 +13,9 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions import GONE, Content, Reply, builtin
-from kvnode.core.functions.content import version_of
+from kvnode.core.functions.content import Problem, Refused, version_of
 from kvnode.core.functions.registry import Functions
+from kvnode.core.functions.replies import Replies
 from kvnode.core.functions.stored import content_of, newest_of
 from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
@@ -48,7 +49,7 @@ class Snapshots:
         self._local = local
         self._rids = rids
         self._deadline = deadline
-        self.unlockable: tuple[Reply, ...] | None = None
+        self.unlockable: Reply = None
         """After `CHANGING`: the replies by the last reading, if it had a key of mode `eventual`. Such a
         key cannot be locked, and has no moment anyway."""
         self._eventual: set[bytes] = set()
@@ -86,38 +87,38 @@ class Snapshots:
             left -= 1
             equal = earlier and all(_same(earlier[key], reading[key]) for key in keys)
             if len(keys) == 1 or equal:
-                return self._replies(ask.steps, reading, wall)
+                return _all_replies(self._local, ask, reading, wall)
             if self._eventual and not left:
-                self.unlockable = self._replies(ask.steps, reading, wall)
+                self.unlockable = _all_replies(self._local, ask, reading, wall)
             earlier = reading
         return CHANGING
 
-    def in_order(self, steps: Sequence[KeyStep]) -> Steps[Reply | Failed]:
+    def in_order(self, ask: Transact) -> Steps[Reply | Failed]:
         """The replies of reads that need only follow each other. Those up to the first changed key
         count between two readings, that one in the second, and the rest is read again.
         """
-        replies: tuple[Reply, ...] = ()
+        local, steps = self._local, ask.steps
+        replies = Replies(ask.bytes_max(local.settings))
         earlier: Reading = {}
         while steps:
             reading = yield from self._read(dict.fromkeys([step.key for step in steps]))
             if isinstance(reading, Failed):
                 return reading
+            final = 0
             if len(reading) == 1 or reading == earlier:
-                return replies + self._replies(steps, reading)
-            if earlier:
+                final = len(steps)
+            elif earlier:
                 changed = (
                     n for n, s in enumerate(steps, 1) if not _same(earlier[s.key], reading[s.key])
                 )
                 final = next(changed, len(steps))
-                replies, steps = replies + self._replies(steps[:final], reading), steps[final:]
+            if problem := _add_replies(
+                replies, steps[:final], reading, local.cluster_wall, local.functions
+            ):
+                return problem
+            steps = steps[final:]
             earlier = reading
-        return replies
-
-    def _replies(
-        self, steps: Sequence[KeyStep], reading: Reading, wall: WallMillis = 0
-    ) -> tuple[Reply, ...]:
-        """What the owners gave is there, whatever this clock says: they decide when a value expires."""
-        return _replies(steps, reading, wall or self._local.cluster_wall, self._local.functions)
+        return replies.take()
 
     def settled(self, page: Scanned, locked: Mapping[bytes, Record]) -> Steps[Scanned | Failed]:
         """A page of a scan whose locked rows show what their transactions have left.
@@ -140,7 +141,7 @@ class Snapshots:
 
 
 def replies_at_once(
-    ask: Transact, keys: list[bytes], records: list[bytes], wall: WallMillis, functions: Functions
+    local: Local, ask: Transact, keys: list[bytes], records: list[bytes]
 ) -> Reply | Failed:
     """`at_one_moment` for registers that are known to have held these records at one moment."""
     if keys == ask.gets and not (ask.steps or ask.watched):
@@ -150,25 +151,40 @@ def replies_at_once(
     if any(version_of(_content(reading[key])) != seen for key, seen in ask.watched.items()):
         return None
     if {(step.function, step.args) for step in ask.steps} == {(b"GET", ())}:
-        return _replies(ask.steps, reading, wall, functions)  # they do not look at the time
-    moment = moment_of(map(_content, reading.values()), wall)
-    return CHANGING if moment is None else _replies(ask.steps, reading, moment, functions)
+        return _all_replies(local, ask, reading, local.cluster_wall)  # they do not look at the time
+    moment = moment_of(map(_content, reading.values()), local.cluster_wall)
+    return CHANGING if moment is None else _all_replies(local, ask, reading, moment)
 
 
-def _replies(
-    steps: Sequence[KeyStep], reading: Reading, wall: WallMillis, functions: Functions
-) -> tuple[Reply, ...]:
-    replies: list[Reply] = []
-    for step in steps:
-        record = reading[step.key]
-        versions = decode_stored_record(record) if record and step.function == b"GET" else ()
-        if len(versions) == 1 and not (versions[0].meta or step.args):
-            replies.append(versions[0].value)  # as the function would
-            continue
-        content = _content(record)
-        now = min(wall, content.expires_at - 1) if content.expires_at else wall
-        replies.append(functions.apply(step.function, step.args, content, now).reply)
-    return tuple(replies)
+def _all_replies(local: Local, ask: Transact, reading: Reading, wall: WallMillis) -> Reply:
+    replies = Replies(ask.bytes_max(local.settings))
+    return _add_replies(replies, ask.steps, reading, wall, local.functions) or replies.take()
+
+
+def _add_replies(
+    replies: Replies,
+    steps: Sequence[KeyStep],
+    reading: Reading,
+    wall: WallMillis,
+    functions: Functions,
+) -> Problem | None:
+    """Carry out reads. Returns the error that fails them all, if there is one.
+
+    What the owners gave is there, whatever this clock says: they decide when a value expires.
+    """
+    try:
+        for step in steps:
+            record = reading[step.key]
+            versions = decode_stored_record(record) if record and step.function == b"GET" else ()
+            if len(versions) == 1 and not (versions[0].meta or step.args):
+                replies.add(versions[0].value)  # as the function would
+                continue
+            content = _content(record)
+            now = min(wall, content.expires_at - 1) if content.expires_at else wall
+            replies.add(functions.apply(step.function, step.args, content, now).reply)
+    except Refused as refused:
+        return refused.problem
+    return None
 
 
 def _value(version: Version) -> Reply:

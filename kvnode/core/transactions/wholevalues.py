@@ -23,7 +23,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Sends
 from kvnode.core.tasks.scheduler import Coroutine, Tasks
 from kvnode.core.transactions.copies import STALE_HEAD
-from kvnode.core.transactions.evaluator import Batch, Evaluator, refusal_of
+from kvnode.core.transactions.evaluator import Batch, Evaluator, failure_of
 from kvnode.core.transactions.locking import MoreKeys
 from kvnode.protocol.counts import DOOR_PREFIX
 from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
@@ -148,7 +148,7 @@ class WholeValues:
                 return replace(got, maybe_applied=False)
             later = decode_record(got.record)[0] if got.record else Version(0, 0, {}, None)
             if (later.actor, later.time) == (version.actor, version.time):
-                return refusal_of(DAMAGED.text)
+                return failure_of(DAMAGED)
             version = later
         return STALE_HEAD
 
@@ -171,8 +171,8 @@ class WholeValues:
         match unpack_reply(evaluated[0][0]):
             case ((bytes(value), _, _, _),) if len(value) <= config.PAIR_BYTES_CEILING:
                 return value
-            case (Problem(problem),):
-                return refusal_of(problem)
+            case (Problem() as problem) | (Problem() as problem,):
+                return failure_of(problem)
             case _:
                 return too_large
 

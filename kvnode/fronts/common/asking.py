@@ -63,6 +63,8 @@ class Together(Struct, frozen=True, gc=False):
     """Whether the runs need only take effect in their order."""
     messages: tuple[Publication, ...] = ()
     """Published after the commit. Their numbers of receivers follow the replies of the runs."""
+    grouped: bool = False
+    """Whether the runs are separate commands, which share no limit."""
 
 
 class Walk(NamedTuple):
@@ -122,6 +124,8 @@ class Fan(NamedTuple):
     runs: tuple[Run, ...]
     join: Callable[[Sequence[Reply]], Reply]
     order: Order = Order.ANY
+    as_step: tuple[bytes, tuple[bytes, ...]] | None = None
+    """If `join` may refuse: a function of all its keys, with its arguments, that does the same under locks."""
 
 
 class Then(NamedTuple):

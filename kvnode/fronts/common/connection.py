@@ -19,7 +19,8 @@ from kvnode import config
 from kvnode.auth.guard import Login
 from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.registry import Functions
-from kvnode.fronts.common.asking import Question, Run, Together
+from kvnode.fronts.common.asking import Known, Question, Run, Together
+from kvnode.fronts.common.barrier import Barrier, unread_keys
 from kvnode.fronts.common.pipeline import Packer, Pipeline
 from kvnode.fronts.common.usage import ClientUsage
 from kvnode.protocol.counts import CommandCounts, PortCounts
@@ -67,6 +68,7 @@ class Connection(ABC):
         "__dict__",
         "__weakref__",
         "_pipeline",
+        "buffered",
         "command",
         "counts",
         "hung_up",
@@ -114,6 +116,8 @@ class Connection(ABC):
         self.listener: Listener | None = None
         self.hung_up = False
         """Whether the client has closed its side, or the node stops. No blocking pop begins then."""
+        self.buffered = False
+        """Whether bytes may wait before `receive`. Whoever has them calls `lift_barrier`."""
 
     @property
     def full(self) -> bool:
@@ -156,6 +160,27 @@ class Connection(ABC):
             self._pipeline.add(Run(key, b"GET"), packer)
             self._pipeline.entries[-1].group_max = len(request) // 4
         return None
+
+    def refuse_lone(self, problem: Problem) -> bool:
+        """If this error of the lone command raises a barrier, hand it to the pipeline, and return True."""
+        assert self.lone is not None
+        request, packer = self.lone
+        keys = [] if isinstance(request, list) else unread_keys(request, problem)
+        if keys:
+            self.lone = None
+            self._pipeline.add(Known(problem), packer)
+            self._pipeline.bar(keys)
+        return bool(keys)
+
+    @property
+    def barrier(self) -> Barrier | None:
+        """What the commands that are received now may not write."""
+        return self._pipeline.barrier
+
+    def lift_barrier(self) -> None:
+        """All has been received that the client sent without knowing of a refused read."""
+        if not self.deferred:
+            self._pipeline.barrier = None
 
     def end(self) -> None:
         """The client sends no more. What it has sent is still carried out and answered."""
@@ -212,6 +237,8 @@ class Connection(ABC):
         pipeline, entries = self._pipeline, self._pipeline.entries
         questions = pipeline.questions(paused=paused) if entries else []
         output = pipeline.output() if entries and entries[0].shown is not None else b""
+        if not self.buffered:
+            self.lift_barrier()
         while pipeline.marked:
             self.count_error(pipeline.marked.pop())
         if self.refusals and not (entries or paused):

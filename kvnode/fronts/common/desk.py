@@ -28,9 +28,10 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions import Content, Problem, Reply, Simple
-from kvnode.core.functions.content import wants_pages
+from kvnode.core.functions.content import refused_read, wants_pages
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.functions.registry import Functions
+from kvnode.core.functions.replies import BUDGET_SETTING
 from kvnode.core.functions.stored import content_of
 from kvnode.fronts.common import stories
 from kvnode.fronts.common.asking import (
@@ -51,7 +52,7 @@ from kvnode.protocol.redis.kinds import kind_name
 from kvnode.protocol.redis.pages import without_heads
 from kvnode.protocol.redis.patterns import matches, prefix_of
 from kvnode.protocol.requests import EVENTUAL_KEY
-from kvnode.protocol.transactions import KeyStep
+from kvnode.protocol.transactions import TOO_LARGE_TRANSACTION, KeyStep
 from kvnode.protocol.types import (
     DEFAULT,
     EVENTUAL,
@@ -146,6 +147,7 @@ class Desk:
         """Messages of `_asked` that have not gone to the node yet."""
         self.paged_keys: Container[bytes] = ()
         """Keys that the node expects to have large collections."""
+        self.largest_pair_bytes: Callable[[], int] = lambda: 1
         self._remembers = False
         """Whether the node is asked how each request went, since the first KV.STORY."""
         self._story: m.Story | None = None
@@ -195,14 +197,16 @@ class Desk:
         if isinstance(lone, list):
             timeout = config.FRONT_TIMEOUT_MS
             if len(lone) > 1:
-                return m.Transact(rid, (), timeout + 2 * len(lone), {}, True, STORED, lone)
+                return m.Transact(
+                    rid, (), timeout + 2 * len(lone), {}, True, STORED, lone, (), True
+                )
             return m.Get(rid, lone[0], DEFAULT, STRONG, timeout, self._remembers, False, 0, True)
         message = self._run(rid, lone, wall) if type(lone) is Run else self._transact(rid, lone)
         return message if rid in self._asked else None  # type: ignore[return-value]
 
     def hear_alone(self, message: Any, wall: WallMillis) -> bytes | None:
         """The packed reply to the lone command. None if it has gone to the pipeline: the node was too
-        busy to begin it, has not read a list as a whole, or needs pages for it.
+        busy to begin it, has not read a list as a whole, needs pages for it, or has refused a read.
         """
         connection = self.connection
         assert connection.lone is not None
@@ -218,16 +222,22 @@ class Desk:
             if reply is ASK_AGAIN:
                 connection.enqueue()
                 return None
-            connection.lone = None
             if type(reply) is Problem:
+                if connection.refuse_lone(reply):
+                    return None
                 connection.count_error(packer(reply))
+            connection.lone = None
             return packer(reply)
-        connection.lone = None
         if type(message) is m.Written:
             values: Any = unpack_reply(message.reply)
+            if type(values) is Problem:
+                connection.enqueue()
+                return None
+            connection.lone = None
             if self._lookups.count_gets(values):
                 self._count_errors(values, packer)
             return b"".join([packer(value) for value in values])
+        connection.lone = None
         if type(message) is m.Got and message.register and message.record and not self._remembers:
             version = decode_record(message.record)[0]
             if version.value is not None and not version.meta:
@@ -311,8 +321,8 @@ class Desk:
                     self.connection.answer(number, message)
                     known = True
             if not known:
-                if self._held or len(self._asked) > config.ASKED_MAX:
-                    messages = self._with_room(messages)
+                if self._held or len(self._asked) > config.LARGE_READS_MAX:
+                    messages = self._with_room(messages, paused=paused)
                 return Errand(messages, output, due.closes)
 
     # ---- asking ----------------------------------------------------------------------------
@@ -412,6 +422,7 @@ class Desk:
             STORED,
             gets,
             together.messages,
+            together.grouped,
         )
         if not (all(keys := ask.keys) and are_usual(keys)):
             for key in keys:
@@ -420,12 +431,22 @@ class Desk:
         self._asked[rid] = (together, None)
         return ask
 
-    def _with_room(self, messages: list[m.Message]) -> list[m.Message]:
+    def _with_room(self, messages: list[m.Message], *, paused: bool) -> list[m.Message]:
         """These messages join the line. Returns those from its head that may go to the node now."""
         held = self._held
         held += messages
-        room = config.ASKED_MAX - (len(self._asked) - len(held))
-        return [held.popleft() for _ in range(min(room, len(held)))]
+        if not held or (paused and self._begins_until is None):
+            return []
+        under_way = len(self._asked) - len(held)
+        most = min(config.ASKED_MAX, config.ASKED_BYTES_MAX // self.largest_pair_bytes())
+        going = []
+        for count in range(under_way, min(most, len(self._asked))):
+            if count >= config.LARGE_READS_MAX and type(held[0]) is m.Transact:
+                reads = all(step.function in self._functions.reads for step in held[0].steps)
+                if reads and not self.connection.sole_command:
+                    break
+            going.append(held.popleft())
+        return going
 
     def _put(
         self, rid: int, run: Run, content: Content | None = None, wall: WallMillis = 0
@@ -555,5 +576,7 @@ def problem_of(failed: m.Failed, *, reads: bool) -> Problem:
             return Problem(f"TRYAGAIN {text}")
         case m.Error.CONFLICT if failed.message == EVENTUAL_KEY:
             return Problem(f"{NEEDS_CONVERSION}: {failed.hint}")
+        case m.Error.INVALID if BUDGET_SETTING in text or text.startswith(TOO_LARGE_TRANSACTION):
+            return refused_read(f"ERR {text}")
         case _:
             return Problem(f"ERR {text}")

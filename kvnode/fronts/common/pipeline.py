@@ -14,7 +14,8 @@ One command after the other would cost each a round of consensus. So those that 
     `KV.ORDER keys`
 
 A group that is refused has done nothing, and is tried again in smaller groups. So each command gets
-the error that it would have got alone.
+the error that it would have got alone. A group is also refused if its replies are too large together,
+and the next one is sized by the replies of the last.
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ from kvnode.fronts.common.asking import (
     Then,
     Together,
 )
+from kvnode.fronts.common.barrier import BARRED, Barrier, unread_keys, writes_any
 from kvnode.protocol.limits import NO_ROOM
 from kvnode.protocol.notifications import Publish
 from kvnode.protocol.types import STRONG
@@ -57,6 +59,8 @@ class Entry(Struct, eq=False):
     packer: Packer
     ordered: bool
     """Whether it has to wait for earlier commands on other keys."""
+    barrier: Barrier | None
+    """It may not write the keys of this."""
     steps: tuple[Callable[[Reply], Request], ...] = ()
     """What is to follow from the next reply; the last one comes first."""
     replies: dict[int, Reply] | None = None
@@ -90,15 +94,36 @@ class Pipeline:
         self._number = 0
         self.without_room: Callable[[Run, Problem], Request] | None = None
         """What follows, before any later command, when a run is refused for disk space or a budget."""
+        self.bars_writes = False
+        """Whether a refused read raises a barrier."""
+        self.barrier: Barrier | None = None
+        """That of the commands that are added now. The connection lifts it."""
+        self._barred = False
+        """Whether any entry may have a barrier."""
+        self._group_max = config.TOGETHER_MAX
+        """The most commands of the next group, going by the size of the last replies."""
 
     def add(self, request: Request, packer: Packer) -> None:
         """A new command. It begins when those before it are over."""
-        entry = Entry(request, packer, self.ordered)
+        entry = Entry(request, packer, self.ordered, self.barrier)
         self.entries.append(entry)
         if type(request) is Known:
             entry.shown = packer(request.reply)
         else:
             self._waiting.append(entry)
+
+    def bar(self, keys: Sequence[bytes]) -> None:
+        """Refuse the writes of these keys that wait, and those that are added until the barrier is lifted."""
+        if not (keys and self.bars_writes):
+            return
+        self._barred = True
+        self.barrier = self.barrier or Barrier()
+        self.barrier.grown = True
+        for entry in self._waiting:
+            entry.barrier = entry.barrier or self.barrier
+        for barrier in {self.barrier, *(entry.barrier for entry in self._waiting)}:
+            assert barrier is not None
+            barrier.keys.update(keys)
 
     def answer(self, number: int, reply: Reply) -> None:
         """The node's reply to a question. One that nobody waits for is ignored."""
@@ -109,14 +134,11 @@ class Pipeline:
             return self._share(entries, reply)
         entry = entries[0]
         request = entry.request
-        if (
-            self.without_room
-            and type(reply) is Problem
-            and type(request) is Run
-            and _lacks_room(reply)
-        ):
-            entry.request = self.without_room(request, reply)
-            return self._going_on.append(entry)
+        if type(reply) is Problem:
+            if self.without_room and type(request) is Run and _lacks_room(reply):
+                entry.request = self.without_room(request, reply)
+                return self._going_on.append(entry)
+            self.bar(unread_keys(request, reply))
         if type(request) in (Run, Together) and not entry.steps:
             # The short way for nearly all commands: the reply to the question is the client's.
             entry.shown = entry.packer(reply)
@@ -130,8 +152,11 @@ class Pipeline:
         if type(request) is Fan and _deletes_eventual_keys(request, reply):
             entry.request = request._replace(order=Order.ANY)
             return self._going_on.append(entry)
-        joins = isinstance(request, Fan) and isinstance(reply, tuple)
-        entry.request = Known(request.join(reply) if joins else reply)  # type: ignore[union-attr, arg-type]
+        if isinstance(request, Fan) and isinstance(reply, tuple):
+            reply = request.join(reply)
+            if type(reply) is Problem:
+                self.bar(unread_keys(request, reply))
+        entry.request = Known(reply)
         return self._going_on.append(entry)
 
     def _share(self, entries: list[Entry], reply: Reply) -> None:
@@ -165,17 +190,27 @@ class Pipeline:
                 self._go_on(waiting.popleft(), asked)
             elif (count := _side_by_side(waiting)) > 1:
                 self._going_on += [waiting.popleft() for _ in range(count)]
-            elif (count := _together(waiting, self._functions)) > 1:
+            elif (count := _together(waiting, self._functions, self._group_max)) > 1:
                 entries = [waiting.popleft() for _ in range(count)]
                 runs: Any = tuple([entry.request for entry in entries])
                 if Fan in map(type, runs):
                     runs = tuple(
                         [run for entry in entries for run in _runs(self._functions, entry)]
                     )
-                asked.append(self._ask(entries, Together(runs, pipelined=True)))
+                asked.append(self._ask(entries, Together(runs, pipelined=True, grouped=True)))
             else:
                 self._go_on(waiting.popleft(), asked)
+            if self._barred:
+                self._refuse_barred(asked)
         return asked
+
+    def _refuse_barred(self, asked: list[tuple[int, Question]]) -> None:
+        """Answer the questions that a barrier forbids, and take them out."""
+        for number, question in list(asked):
+            barriers = {entry.barrier for entry in self._asked[number] if entry.barrier}
+            if any(writes_any(question, each.keys, self._functions) for each in barriers):
+                asked.remove((number, question))
+                self.answer(number, BARRED)
 
     def _ask(self, entries: list[Entry], question: Question) -> tuple[int, Question]:
         self._number += 1
@@ -221,7 +256,11 @@ class Pipeline:
             shown.append(reply)
             if reply and reply[0] in self._error_marks:
                 self.marked.append(reply)
-        return b"".join(shown)
+        if self._barred and not (self.entries or self.barrier):
+            self._barred = False
+        output = b"".join(shown)
+        self._group_max = 1 + config.GROUP_BYTES_MAX * len(shown) // (2 * len(output) + 1)
+        return output
 
 
 def _runs(functions: Functions, entry: Entry) -> Sequence[Run]:
@@ -249,9 +288,9 @@ def _side_by_side(waiting: deque[Entry]) -> int:
     return len(keys)
 
 
-def _together(waiting: deque[Entry], functions: Functions) -> int:
+def _together(waiting: deque[Entry], functions: Functions, most: int) -> int:
     """How many of the first commands are best asked as one."""
-    requests = [entry.request for entry in islice(waiting, waiting[0].group_max)]
+    requests = [entry.request for entry in islice(waiting, min(most, waiting[0].group_max))]
     reading = functions.reads
     plain = [
         type(run) is Run and run.function in reading and run.mode == STRONG for run in requests

@@ -101,7 +101,7 @@ def _without_waiting(name: str, args: Args) -> Fan:
 def _check_keys(keys: Args) -> None:
     for key in keys:
         if problem := key_problem(0, key):
-            raise Refused(Problem(f"ERR {problem}"))
+            raise Refused(Problem(f"ERR {problem}", aborts=True))
 
 
 def _timeout_ms(text: bytes) -> int:

@@ -21,7 +21,7 @@ from typing import Any
 
 from kvnode import config
 from kvnode.core.functions import Problem, Reply, Simple
-from kvnode.core.functions.content import OK, SYNTAX, Refused
+from kvnode.core.functions.content import OK, SYNTAX, Refused, refused_read
 from kvnode.core.functions.integers import integer
 from kvnode.fronts.common.asking import (
     DEFAULT_QUORUMS,
@@ -126,6 +126,7 @@ class RedisConnection(Connection):
         `scripts` and `census` are those of the node.
         """
         super().__init__(number)
+        self._pipeline.bars_writes = True
         self._scripts = ScriptCache() if scripts is None else scripts
         self._seeds = itertools.count(number << 32)
         self._first_mode = mode
@@ -300,9 +301,22 @@ class RedisConnection(Connection):
             request = self._blocking(spec, command, waits=True)
         else:
             request = self._request(spec, command)
+        if type(request) is Known and type(request.reply) is Problem and request.reply.unread:
+            request = Then(request, partial(self._bar, self._stored_keys(command)))
         # After the command, because HELLO answers in the version that it has chosen.
         executes = isinstance(spec, Spec) and spec.name == "exec"
         self._pipeline.add(request, self._packer(executes=executes))
+
+    def _stored_keys(self, command: Command) -> list[bytes]:
+        spec = look_up(command)
+        keys = spec.keys(command) if isinstance(spec, Spec) else []
+        return [stored_key(self.db, key) for key in keys]
+
+    def _bar(self, keys: list[bytes], reply: Reply) -> Request:
+        """Raise the barrier for a read that the connection itself has refused."""
+        if type(reply) is Problem and reply.unread:
+            self._pipeline.bar(keys)
+        return Known(reply)
 
     def _accept_script(self, command: Command) -> bool:
         """The short way for an EVALSHA of one key. False if it needs the long one."""
@@ -321,7 +335,7 @@ class RedisConnection(Connection):
     def _too_much(self, spec: Spec, command: Command) -> Problem | None:
         """Why a command, or the transaction that it joins, would hold the node up for too long."""
         if len(command) > config.KEYS_MAX and len(spec.keys(command)) > config.KEYS_MAX:
-            return Problem(f"ERR a command has at most {config.KEYS_MAX} keys here")
+            return refused_read(f"ERR a command has at most {config.KEYS_MAX} keys here")
         if self._queue is None or spec.name in AT_ONCE:
             return None
         self._queued_bytes += sum(map(len, command)) + len(command) * ARGUMENT_BYTES
@@ -643,6 +657,8 @@ class RedisConnection(Connection):
             for spec, command in queue
         ]
         request = transaction([Known(None) if type(p) is Ask else p for p in parts], watched)
+        if type(request) is Known or Fan in map(type, parts):
+            request = Then(request, partial(self._after_exec, queue, self.db))
         if asks := [(place, part) for place, part in enumerate(parts) if type(part) is Ask]:
             request = Then(request, partial(_with_answers, asks))
         if (after := self._state()) == before:
@@ -650,6 +666,12 @@ class RedisConnection(Connection):
         self._restore(before)
         self._deferred = []
         return Then(request, partial(self._executed, after))
+
+    def _after_exec(self, queue: list[tuple[Spec, Command]], db: int, reply: Reply) -> Request:
+        if type(reply) is not Problem:
+            return Known(reply)
+        keys = [stored_key(db, key) for spec, command in queue for key in spec.keys(command)]
+        return self._bar(keys, reply)
 
     def _state(self) -> list[Any]:
         """What a queued command may change of this connection."""

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 
 from kvnode import config
 from kvnode.core.functions import Problem, Reply, builtin
-from kvnode.core.functions.content import OK, SYNTAX, WRONG_TYPE, Refused
+from kvnode.core.functions.content import OK, SYNTAX, WRONG_TYPE, Refused, refused_read
 from kvnode.core.functions.integers import integer
 from kvnode.fronts.common.asking import (
     DEFAULT_QUORUMS,
@@ -29,13 +29,12 @@ from kvnode.fronts.redis.commands import TOP, Spec
 from kvnode.fronts.redis.functions import combining
 from kvnode.fronts.redis.functions.collection import at_least
 from kvnode.fronts.redis.functions.declared import FUNCTIONS
-from kvnode.fronts.redis.functions.lcs import lcs
+from kvnode.fronts.redis.functions.lcs import NOT_STRINGS, lcs
 from kvnode.protocol.types import STRONG
 
 Args = Sequence[bytes]
 
 TOO_FEW_KEYS = Problem("ERR Number of keys can't be greater than number of args")
-NOT_STRINGS = Problem("ERR The specified keys must contain string values")
 
 
 def request_of(spec: Spec, args: Args, seed: int) -> Request:
@@ -115,7 +114,8 @@ def compare(args: Args) -> Request:
         except Refused as refused:
             return refused.problem
 
-    return Fan((Run(args[0], b"GET"), Run(args[1], b"GET")), join, Order.AT_ONCE)
+    reads = Run(args[0], b"GET"), Run(args[1], b"GET")
+    return Fan(reads, join, Order.AT_ONCE, (b"LCS", tuple(args[2:])))
 
 
 # ---- from one key to another -------------------------------------------------------------------
@@ -137,7 +137,7 @@ def _combining(spec: Spec, function: bytes, args: Args) -> Request:
     rest = args[len(keys) + bool(spec.numkeys) :]
     if len(keys) > config.COMBINED_KEYS_MAX:
         limit = f"at most {config.COMBINED_KEYS_MAX} keys here"
-        raise Refused(Problem(f"ERR {function.decode()} takes {limit}"))
+        raise Refused(refused_read(f"ERR {function.decode()} takes {limit}"))
     if function.endswith(b"MPOP"):
         keys.append(keys[0])  # a run without further keys would be taken for a function of one
         return _across(function, keys, (*keys, *rest))
@@ -151,7 +151,9 @@ def _combining(spec: Spec, function: bytes, args: Args) -> Request:
         except Refused as refused:
             return refused.problem
 
-    return Fan(tuple(Run(key, b"kv:read") for key in keys), join, Order.AT_ONCE)
+    return Fan(
+        tuple(Run(key, b"kv:read") for key in keys), join, Order.AT_ONCE, (function, tuple(rest))
+    )
 
 
 def _check_key_count(spec: Spec, args: Args) -> None:
@@ -217,5 +219,6 @@ def in_mode(
 def _needs_strong(what: bytes) -> Problem:
     return Problem(
         f"ERR {what.decode()} depends on the old value, which only mode strong knows for sure. "
-        "Send KV.MODE strong first."
+        "Send KV.MODE strong first.",
+        aborts=True,
     )

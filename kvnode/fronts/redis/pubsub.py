@@ -46,7 +46,9 @@ def not_while_subscribed(name: str) -> Problem:
 
 def _check_size(what: str, text: bytes, limit: int) -> None:
     if len(text) > limit:
-        raise Refused(Problem(f"ERR the {what} has {len(text)} bytes; the limit is {limit}"))
+        raise Refused(
+            Problem(f"ERR the {what} has {len(text)} bytes; the limit is {limit}", aborts=True)
+        )
 
 
 def _topic(kind: TopicKind, name: bytes) -> Topic:

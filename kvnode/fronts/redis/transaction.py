@@ -7,9 +7,11 @@ Never: contains a command that is about all keys, or about the node: that is ref
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from operator import itemgetter
 
 from kvnode.core.functions import Problem, Reply
 from kvnode.fronts.common.asking import Fan, Known, Request, Run, Then, Together, first_problem
+from kvnode.fronts.redis.functions.declared import FUNCTIONS
 from kvnode.fronts.redis.scripts.requests import as_script
 from kvnode.protocol.notifications import Publish
 from kvnode.protocol.types import STRONG
@@ -29,6 +31,8 @@ def transaction(parts: Sequence[Request], watched: Mapping[bytes, Reply]) -> Req
     """
     if Then in map(type, parts):
         parts = [_in_order_with_scripts(part) for part in parts]
+    if Fan in map(type, parts) and not all(map(_only_reads, parts)):
+        parts = [_under_locks(part) for part in parts]
     messages = tuple([part.message for part in parts if type(part) is Publish])
     runs: list[Run] = []
     for part in parts:
@@ -37,6 +41,8 @@ def transaction(parts: Sequence[Request], watched: Mapping[bytes, Reply]) -> Req
                 runs.append(part)
             case Fan(several) | Then(Together(several)):
                 runs += several
+            case Known(Problem(aborts=True)):
+                return part
             case Known() | Publish():
                 continue
             case _:
@@ -55,6 +61,22 @@ def transaction(parts: Sequence[Request], watched: Mapping[bytes, Reply]) -> Req
         return Then(together, lambda replies: Known(_apart(parts, replies, len(runs))))
 
     return Then(Known(None), begin)
+
+
+def _only_reads(part: Request) -> bool:
+    match part:
+        case Run(function=function) | Fan((Run(function=function), *_)):
+            return function in FUNCTIONS.reads
+        case _:
+            return type(part) is Known
+
+
+def _under_locks(part: Request) -> Request:
+    """A command that would be computed from its reads after the commit, when a refusal is too late."""
+    if type(part) is not Fan or part.as_step is None:
+        return part
+    key, *more = [run.key for run in part.runs]
+    return Fan((Run(key, *part.as_step, more=tuple(more)),), itemgetter(0))
 
 
 def _in_order_with_scripts(part: Request) -> Request:
@@ -77,7 +99,10 @@ def _apart(parts: Sequence[Request], replies: Reply, runs: int) -> Reply:
             case Known(reply):
                 shown.append(reply)
             case Fan(several, join):
-                shown.append(join([next(rest) for _ in several]))
+                joined = join([next(rest) for _ in several])
+                if part.as_step and type(joined) is Problem and joined.aborts:
+                    return joined
+                shown.append(joined)
             case Publish():
                 shown.append(next(receivers))
             case Then(_, then):  # a script

@@ -20,7 +20,7 @@ from lupa.lua51 import LuaRuntime, lua_type
 
 from kvnode import config
 from kvnode.core.functions.integers import INT_MAX, INT_MIN
-from kvnode.shell.lua.values import LuaMisuse, number_in, printed
+from kvnode.shell.lua.values import LuaLimit, LuaMisuse, number_in, printed
 
 
 def _results(lua: LuaRuntime, values: Sequence[Any]) -> Any:
@@ -157,7 +157,7 @@ class Cmsgpack:
 
     def _table(self, reader: ByteReader, length: int, depth: int, *, keyed: bool) -> Any:
         if depth > config.SCRIPT_DEPTH_MAX:
-            raise LuaMisuse(f"Found too many nested data structures ({depth})")
+            raise LuaLimit(f"Found too many nested data structures ({depth})")
         table = self._lua.table()
         for index in range(1, length + 1):
             key = self._read(reader, depth) if keyed else index

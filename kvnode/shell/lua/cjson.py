@@ -15,7 +15,7 @@ from typing import Any, NoReturn
 from lupa.lua51 import LuaRuntime, lua_type
 
 from kvnode import config
-from kvnode.shell.lua.values import LuaMisuse, number_in, printed
+from kvnode.shell.lua.values import LuaLimit, LuaMisuse, number_in, printed
 
 _TOKEN = re.compile(
     r"""(?is)"(?:[^"\\]|\\.)*+"?|[-+]?(?:inf(?:inity)?|nan)|[-+\d][\w.]*(?:(?<=[ep])[-+][\w.]*)*"""
@@ -102,7 +102,7 @@ class Cjson:
         if lua_type(value) != "table":
             raise LuaMisuse(f"Cannot serialise {lua_type(value)}: type not supported")
         if depth > self._setting("encode_max_depth"):
-            raise LuaMisuse(f"Cannot serialise, excessive nesting ({depth})")
+            raise _too_deep("Cannot serialise, excessive nesting", depth)
         fields = dict(value.items())
         if fields and all(type(key) is int and key >= 1 for key in fields):
             converts, ratio, safe = self.changed.get("sparse", SPARSE_ARRAYS)
@@ -133,7 +133,7 @@ class Cjson:
         except UnicodeEncodeError:
             raise LuaMisuse("Expected value but found invalid unicode escape code") from None
         except RecursionError:
-            raise LuaMisuse("Found too many nested data structures") from None
+            raise LuaLimit("Found too many nested data structures") from None
 
     def _parse(self, text: str) -> Any:
         """JSON in which numbers may be spelt as C's `strtod` reads them: 007, +1, 0x10, inf."""
@@ -163,8 +163,14 @@ class Cjson:
         if not isinstance(found, list | dict):
             return self.null if found is None else found
         if depth > self._setting("decode_max_depth"):
-            raise LuaMisuse(f"Found too many nested data structures ({depth})")
+            raise _too_deep("Found too many nested data structures", depth)
         pairs = found.items() if isinstance(found, dict) else enumerate(found, 1)
         return self._lua.table_from(
             {self._as_lua(k, 0): self._as_lua(v, depth + 1) for k, v in pairs}
         )
+
+
+def _too_deep(text: str, depth: int) -> LuaMisuse:
+    """A lower limit than ours is one that the script has set, and that Redis would have too."""
+    kind = LuaLimit if depth > config.SCRIPT_DEPTH_MAX else LuaMisuse
+    return kind(f"{text} ({depth})")

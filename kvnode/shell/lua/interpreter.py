@@ -1,7 +1,8 @@
 """The interpreter: carries out the steps of a job, and runs each script in the sandbox.
 
 Promises: a script reaches the keys of its database and nothing else. As in Redis, what it has written before
-an error stays. Never: limits time, or survives a crash of Lua: `child.py` and `process.py` see to that.
+an error stays, unless Redis would not have given that error.
+Never: limits time, or survives a crash of Lua: `child.py` and `process.py` see to that.
 """
 
 from __future__ import annotations
@@ -13,10 +14,11 @@ from importlib.resources import files
 from typing import Any
 
 from lupa.lua51 import LuaRuntime
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions import Content, Problem, Reply
-from kvnode.core.functions.content import SYNTAX, Changes, Refused
+from kvnode.core.functions.content import SYNTAX, Changes, Refused, refused_read
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult, Step
 from kvnode.core.functions.packing import pack_reply
 from kvnode.fronts.redis.scripts.calls import JobKeys, ScriptKeys
@@ -28,6 +30,7 @@ from kvnode.shell.lua.binary import Cmsgpack, LuaStruct
 from kvnode.shell.lua.cjson import Cjson
 from kvnode.shell.lua.numbers import BIT, Rand48
 from kvnode.shell.lua.values import (
+    LuaLimit,
     LuaMisuse,
     line_of,
     printed,
@@ -39,7 +42,7 @@ from kvnode.shell.lua.values import (
 NO_COMMAND = b"ERR Please specify at least one argument for this redis lib call"
 BAD_ARGUMENT = b"ERR Lua redis lib command arguments must be strings or integers"
 NO_MEMORY = b"ERR not enough memory"
-OVER_MEMORY = Problem(
+OVER_MEMORY = refused_read(
     f"ERR the script needs more than {config.SCRIPT_MEMORY_BYTES >> 20} MB of memory. "
     "It has written nothing"
 )
@@ -52,6 +55,7 @@ SHEBANG_FLAGS = {
     b"allow-cross-slot-keys",
 }
 DATABASES = {b"%d" % db: db for db in range(config.DATABASES)}
+REPL_ALL = 3
 ERROR_BYTES_MAX = 4_096
 ARGUMENTS_MAX = 1_000
 BUSY = Problem("TRYAGAIN other scripts kept the Lua process of this node busy. Nothing was done")
@@ -64,17 +68,23 @@ def _no_attributes(*_: object) -> None:
     raise AttributeError("objects of Python have no attributes in Lua")
 
 
-def _for_lua(function: Callable[..., Any]) -> Callable[..., tuple[Any, bytes | None]]:
+def _for_lua(
+    function: Callable[..., Any], refusals: dict[bytes, Problem]
+) -> Callable[..., tuple[Any, bytes | None]]:
     """A function as the sandbox calls it: it returns its value, or nil and an error."""
 
     def called(*args: Any) -> tuple[Any, bytes | None]:
         try:
             return function(*args), None
         except LuaMisuse as misuse:
-            return None, str(misuse).encode()
+            text = str(misuse).encode()
+            if isinstance(misuse, LuaLimit):
+                refusals[text] = Problem(str(misuse), aborts=True)
+            return None, text
         except (TypeError, ValueError, OverflowError):
             return None, b"wrong number or type of arguments"
         except MemoryError:
+            refusals[b"not enough memory"] = OVER_MEMORY
             return None, b"not enough memory"
 
     return called
@@ -84,6 +94,11 @@ def _sha1hex(*args: Any) -> bytes:
     if len(args) != 1:
         raise LuaMisuse("wrong number of arguments")
     return sha_of(printed(args[0]) or b"")
+
+
+def _set_replication(targets: Any = None) -> None:
+    if targets != REPL_ALL:
+        raise LuaLimit("every write is replicated here: only REPL_ALL can be set")
 
 
 def _shebang(source: bytes) -> tuple[bytes, bool]:
@@ -118,12 +133,15 @@ class Interpreter:
             attribute_filter=_no_attributes,
             max_memory=config.SCRIPT_MEMORY_BYTES,
         )
+        self._refusals: dict[bytes, Problem] = {}
+        """The errors that the running script was given and Redis would not give, by their texts."""
         self._cjson = Cjson(lua, None)
         self._secret = secrets.randbits(62)
         self._random = Rand48(0)
         redis: dict[str, Callable[..., Any]] = {
             "sha1hex": _sha1hex,
             "setresp": self._choose_protocol,
+            "set_repl": _set_replication,
         }
         libraries = {
             b"redis": self._library(redis),
@@ -153,7 +171,9 @@ class Interpreter:
 
     def _library(self, functions: Mapping[str, Callable[..., Any]]) -> Any:
         """A table of functions of Python, for the sandbox to wrap."""
-        return self._lua.table_from({name.encode(): _for_lua(f) for name, f in functions.items()})
+        return self._lua.table_from(
+            {name.encode(): _for_lua(f, self._refusals) for name, f in functions.items()}
+        )
 
     def evaluate(self, job: ScriptJob, begins: Begins) -> ScriptResult:
         """Carry out a job."""
@@ -180,25 +200,25 @@ class Interpreter:
     def _transaction(
         self, steps: Iterable[tuple[int, Step]], held: Changes, job: ScriptJob, begins: Begins
     ) -> tuple[Reply, Changes]:
-        replies: list[Reply] = []
+        paging = self._shared.paging
         changed: Changes = {}
-        for number, step in steps:
-            reply: Reply
-            if not begins(job, number):
-                return BUSY, {}
-            if number in job.failed:
-                reply, changes = Problem(job.failed[number]), Changes()
-            elif step[1] == SCRIPT:
-                reply, changes = self._script(step, held, job, number)
-            else:
-                try:
-                    reply, changes = self._shared.paging.step(KeyStep(*step), held)
-                except Refused as refused:
-                    return refused.problem, {}
-            replies.append(reply)
-            held = held | changes
-            changed |= changes
-        return tuple(replies), changed
+        try:
+            for number, step in steps:
+                if not begins(job, number):
+                    return paging.abort(Refused(BUSY)), {}
+                if number in job.failed:
+                    return paging.abort(Refused(refused_read(job.failed[number]))), {}
+                if step[1] == SCRIPT:
+                    reply, changes = self._script(step, held, job, number)
+                else:
+                    reply, changes = paging.step(KeyStep(*step), held)
+                paging.replies.count_writes(changes, changed)
+                paging.replies.add(reply)
+                held = held | changes
+                changed |= changes
+        except Refused as refused:
+            return paging.abort(refused), {}
+        return paging.replies.take(), changed
 
     def _script(
         self, step: Step, held: Mapping[bytes, Content], job: ScriptJob, number: int
@@ -221,6 +241,7 @@ class Interpreter:
             own.receivers = dict(job.receivers)
         self._version = 2
         self._cjson.changed.clear()
+        self._refusals.clear()
         try:
             function, no_writes = self._compiled.get(source) or self._load(source)
             if mode == COMPILES:
@@ -229,13 +250,25 @@ class Interpreter:
             returned, value, line = self._run_with(function, len(names), args[3:])
             if not returned and value.startswith(NO_MEMORY):
                 return OVER_MEMORY, {}
-            reply = reply_from(value, self._version) if returned else _error(value, source, line)
+            reply = (
+                reply_from(value, self._version)
+                if returned
+                else self._uncaught(value, source, line)
+            )
         except LuaMisuse as misuse:
             reply = Problem(str(misuse))
         if own.messages:
             self._messages += tuple(zip(itertools.repeat(number), own.messages))
         self._latest = own.micros if own.timed else self._latest
         return reply, own.changes
+
+    def _uncaught(self, text: bytes, source: bytes, line: int) -> Problem:
+        """The error that has ended a script. Lua may have put a place before its text."""
+        error = _error(text, source, line)
+        for given, refusal in self._refusals.items():
+            if text.endswith(given):
+                return replace(refusal, text=error.text)
+        return error
 
     def _run_with(self, function: Any, keys: int, words: tuple[bytes, ...]) -> Any:
         """Run a script with so many of these words as KEYS, and the rest as ARGV. Lua makes a table
@@ -268,7 +301,10 @@ class Interpreter:
             return None, NO_COMMAND
         reply = self._keys.call(command)
         if type(reply) is Problem:
-            return None, reply.text.encode("latin-1", "replace")
+            text = reply.text.encode("latin-1", "replace")
+            if reply.aborts:
+                self._refusals[text] = reply
+            return None, text
         return to_lua(self._lua, reply, self._version), None
 
     def _call_packed(self, words: Any, count: int) -> tuple[Any, bytes | None]:

@@ -85,9 +85,6 @@ local redis = {
   end),
   status_reply = reply_of(function(text) return {ok = text} end),
   replicate_commands = function() return true end,
-  set_repl = function(targets)
-    if targets ~= 3 then error("every write is replicated here: only REPL_ALL can be set", 2) end
-  end,
   log = ignore, debug = ignore, breakpoint = ignore,
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
   REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,

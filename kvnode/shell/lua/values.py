@@ -15,12 +15,12 @@ from lupa.lua51 import LuaRuntime, lua_type
 
 from kvnode import config
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
-from kvnode.core.functions.content import NullArray, Rows, Unordered
+from kvnode.core.functions.content import NullArray, Refused, Rows, Unordered, refused_read
 from kvnode.core.functions.integers import INT_MAX, INT_MIN
 from kvnode.fronts.redis.functions.numbers import double_text
 
-TOO_DEEP = Problem("ERR reached lua stack limit")
-TOO_LONG = (
+TOO_DEEP = refused_read("ERR reached lua stack limit")
+TOO_LONG = refused_read(
     f"ERR the reply of a script has at most {config.SCRIPT_REPLY_ITEMS_MAX} elements and "
     f"{config.SCRIPT_REPLY_BYTES_MAX} bytes"
 )
@@ -32,6 +32,10 @@ _NUMBER = re.compile(
 
 class LuaMisuse(Exception):
     """A script has given a value that cannot be used. The text is the error that it gets."""
+
+
+class LuaLimit(LuaMisuse):
+    """The same for a value that Redis would take. Unless the script catches this, it writes nothing."""
 
 
 def text_of(value: Any) -> bytes | None:
@@ -99,14 +103,14 @@ def to_lua(lua: LuaRuntime, reply: Reply, version: int) -> Any:
 
 
 def reply_from(value: Any, version: int) -> Reply:
-    """The reply of a script that has returned this value. Raises `LuaMisuse` if that is too large."""
+    """The reply of a script that has returned this value. Raises `Refused` if that is too large."""
     if type(value) is int and INT_MIN <= value <= INT_MAX:
         return value
     return ReplyReader(version).read(value)
 
 
 class ReplyReader:
-    """Makes the reply of what one script has returned. Raises `LuaMisuse` if that is too large."""
+    """Makes the reply of what one script has returned. Raises `Refused` if that is too large."""
 
     def __init__(self, version: int) -> None:
         self._version = version
@@ -121,7 +125,7 @@ class ReplyReader:
             self._items > config.SCRIPT_REPLY_ITEMS_MAX
             or self._bytes > config.SCRIPT_REPLY_BYTES_MAX
         ):
-            raise LuaMisuse(TOO_LONG)
+            raise Refused(TOO_LONG)
         if kind is bytes:
             return bytes(value)
         if kind is int or kind is float:
@@ -130,11 +134,9 @@ class ReplyReader:
             return bool(value) if self._version == 3 else 1 if value else None
         if lua_type(value) != "table":
             return None
-        return (
-            self._table(self._fields(value), depth + 1)
-            if depth < config.SCRIPT_DEPTH_MAX
-            else TOO_DEEP
-        )
+        if depth >= config.SCRIPT_DEPTH_MAX:
+            raise Refused(TOO_DEEP)
+        return self._table(self._fields(value), depth + 1)
 
     def _fields(self, table: Any) -> dict[Any, Any]:
         """A table as a dict. Each reference to a string becomes a copy, so they are counted as they come."""
@@ -147,7 +149,7 @@ class ReplyReader:
                 self._copied > 2 * config.SCRIPT_REPLY_BYTES_MAX
                 or len(fields) > config.SCRIPT_REPLY_ITEMS_MAX
             ):
-                raise LuaMisuse(TOO_LONG)
+                raise Refused(TOO_LONG)
         return fields
 
     def _table(self, fields: dict[Any, Any], depth: int) -> Reply:

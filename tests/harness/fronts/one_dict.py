@@ -6,7 +6,7 @@ from collections.abc import Callable
 from random import Random
 
 from kvnode.core.functions import Content, Outcome, Problem, Reply, Simple
-from kvnode.core.functions.content import NEEDS_PAGES
+from kvnode.core.functions.content import NEEDS_PAGES, Refused
 from kvnode.core.functions.evaluation import ScriptJob
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.functions.paged.reader import DAMAGED
@@ -99,7 +99,10 @@ class OneDict:
             reply, after = FUNCTIONS.apply(run.function, run.args, content, wall)
             return Outcome(reply, after and after._replace(cas=-1))
 
-        replies, changes = FUNCTIONS.run(runs, held, single)
+        try:
+            replies, changes = FUNCTIONS.run(runs, held, single)
+        except Refused as refused:
+            return refused.problem
         if NEEDS_PAGES in replies:
             return self._evaluate(runs, held, wall)
         self._write(changes)
@@ -122,7 +125,7 @@ class OneDict:
                 if digest_of_page(job.pages[digest]) != digest:
                     return DAMAGED
         if result.refusal:
-            return Problem(result.refusal)
+            return result.refusal
         self._write(result.changes)
         return unpack_reply(result.replies[0])
 

@@ -47,7 +47,9 @@ def fuzz(rounds: int, seed: int) -> None:
             argv = [b"".join(draw.choices(JSON, k=draw.randint(0, 6)))]
         step = (b"a", b"EVAL", (script, b"rw", b"2", b"a", b"b", *argv), (b"b",))
         result = evaluate(ScriptJob(1, [[step]], held, 1_000, 10_000))
-        (reply,) = unpack_reply(result.replies[0])
+        replies = unpack_reply(result.replies[0])
+        assert isinstance(replies, tuple) or (replies.aborts and not result.changes)
+        (reply,) = replies if isinstance(replies, tuple) else (replies,)
         text = reply.text if isinstance(reply, Problem) else ""
         assert not any(sign in text for sign in SIGNS_OF_A_BUG), (seed, argv, held, text)
         held = held | result.changes

@@ -26,6 +26,7 @@ from kvnode.core.functions.content import (
     Refused,
     Reply,
     enlarges,
+    refused_read,
     too_large,
 )
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
@@ -37,6 +38,7 @@ from kvnode.core.functions.paged.tree import each_of
 from kvnode.core.functions.paged.views import empty, extended, plain_value
 from kvnode.core.functions.paged.writing import PageWriter
 from kvnode.core.functions.registry import Functions, KeyedStep
+from kvnode.core.functions.replies import OverBudget, Replies
 from kvnode.core.functions.unpacked import as_stored
 from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.redis.databases import split_key
@@ -52,12 +54,14 @@ from kvnode.protocol.redis.pages import (
 from kvnode.protocol.transactions import KeyStep
 
 NOT_UPGRADED = Problem(
-    "ERR streams and large collections need release 0.5.0 on every member: finish the upgrade"
+    "ERR streams and large collections need release 0.5.0 on every member: finish the upgrade",
+    aborts=True,
 )
 NOT_IN_CACHE = Problem(
-    "ERR a cache takes no stream, and no collection that is stored in pages: use another database"
+    "ERR a cache takes no stream, and no collection that is stored in pages: use another database",
+    aborts=True,
 )
-WRITES_TOO_MUCH = Problem(
+WRITES_TOO_MUCH = refused_read(
     f"ERR this would write more than {config.PAGES_WRITTEN_BYTES_MAX >> 20} {TOO_MUCH_AT_ONCE}: "
     "do it in parts. Nothing was written"
 )
@@ -74,6 +78,11 @@ class Paging:
         """Whether there is any."""
         self.oversized: list[bytes] = []
         """The keys of the first writes that were refused for their size. A script may not tell."""
+        self.replies = Replies(job.bytes_max)
+        self._exceeded = False
+        self._created: dict[tuple[int, bytes], int] = {}
+        """Database and name -> the bytes of a large collection that is only in memory so far."""
+        self._created_bytes = 0
 
     @cached_property
     def _reader(self) -> PageReader:
@@ -99,8 +108,12 @@ class Paging:
         return min(room, plain_bytes_max(self._job.page_bytes)) if self._job.may_page else room
 
     def run(self, steps: Sequence[KeyedStep], held: Changes) -> tuple[tuple[Reply, ...], Changes]:
-        """The replies and changes of commands, whatever their size. Raises `PagesMissing`."""
-        replies, changes = self._functions.run(steps, held, self._apply)
+        """The replies and changes of commands, whatever their size. Raises `PagesMissing` and `Refused`."""
+        try:
+            replies, changes = self._functions.run(steps, held, self._apply, self._job.bytes_max)
+        except OverBudget:
+            self._exceeded = True  # a script may catch the error
+            raise
         return tuple([DAMAGED if reply is NEEDS_PAGES else reply for reply in replies]), changes
 
     def _apply(self, step: KeyedStep, content: Content) -> Outcome:
@@ -111,13 +124,23 @@ class Paging:
 
     def step(self, step: KeyStep, held: Changes) -> tuple[Reply, Changes]:
         """One step of a transaction. Raises `Refused` if that fails as a whole."""
+        if self._exceeded and len(self._job.transactions) > 1:
+            return None, {}  # the result is discarded, and each runs alone
+        own = {key: held[key] for key in (step.key, *step.more)}
         try:
-            (reply,), changes = self.run([step], {key: held[key] for key in (step.key, *step.more)})
+            reply, changes = self._functions.run_step(step, own, self._apply)
         except PagesMissing:
             return None, {}
         for key, content in changes.items():
-            changes[key] = self.fit(*split_key(key), self._job.contents[key], content)
-        return reply, changes
+            changes[key] = self.fit(*split_key(key), self._job.contents[key], as_stored(content))
+        return DAMAGED if reply is NEEDS_PAGES else reply, changes
+
+    def abort(self, refused: Refused) -> Problem:
+        """A transaction of the job fails as a whole. Returns its reply."""
+        self.replies.take()
+        if type(refused) is OverBudget:
+            self._exceeded = True
+        return refused.problem
 
     def fit(self, db: int, name: bytes, before: Content, content: Content) -> Content:
         """What a command has written, in a form that can be stored. Raises `Refused` if there is none.
@@ -145,9 +168,22 @@ class Paging:
             raise Refused(NOT_UPGRADED)
         if paged.largest > self._element_bytes_max:
             text = f"an element has {paged.largest} bytes, and may have {self._element_bytes_max} bytes"
-            raise self.too_large(name, Problem(f"{EXCEEDS[paged.kind]}: {text} ({PAIR_SETTING})"))
+            raise self.too_large(
+                name, Problem(f"{EXCEEDS[paged.kind]}: {text} ({PAIR_SETTING})", aborts=True)
+            )
         self._used = True
+        if paged.head is None:
+            self._count_created(db, name, len(paged))
         return paged.within(content)
+
+    def _count_created(self, db: int, name: bytes, size: int) -> None:
+        """Refuse early what could not be written. There is a margin for what is deleted again."""
+        others = self._created_bytes - self._created.get((db, name), 0)
+        if others + size > 2 * config.PAGES_WRITTEN_BYTES_MAX:
+            self._exceeded = True
+            raise Refused(WRITES_TOO_MUCH)
+        self._created[db, name] = size
+        self._created_bytes = others + size
 
     def _fit_cache(self, name: bytes, content: Content) -> Content:
         """A cache has no pages, which would lie outside its budget."""
@@ -179,6 +215,7 @@ class Paging:
     def result(self, replies: list[bytes], changes: Changes) -> ScriptResult:
         """The result of the job, with heads and pages in place of its large collections."""
         result = ScriptResult(self._job.rid, replies, changes, self.oversized)
+        result.exceeded = self._exceeded
         if not self._used:
             return result
         result.changes = {}
@@ -188,9 +225,9 @@ class Paging:
         except PagesMissing:
             assert self._reader.missing
         except Refused as refused:
-            result.refusal = refused.problem.text
+            result.refusal = refused.problem
         result.missing_pages = self._reader.missing
-        result.exceeded = self._reader.exceeded
+        result.exceeded |= self._reader.exceeded
         return result
 
     def _store(self, changes: Changes) -> Changes:
@@ -198,8 +235,14 @@ class Paging:
         large = {key: paged for key, content in changes.items() if (paged := paged_in(content))}
         owners = _owners(large, changes)
 
+        copies = {
+            key for key, paged in large.items() if paged.head and owners[paged.head.id] != key
+        }
+        if copies and sum(len(large[key]) for key in copies) > config.PAGES_WRITTEN_BYTES_MAX:
+            raise Refused(WRITES_TOO_MUCH)
+
         def store(key: bytes, paged: Paged) -> None:
-            if paged.head is not None and owners[paged.head.id] != key:
+            if key in copies:
                 paged = _copy(paged)
             stored.update(self._writes(key, paged, changes[key]))
 
@@ -240,8 +283,6 @@ def _owners(large: Mapping[bytes, Paged], changes: Changes) -> dict[bytes, bytes
 
 def _copy(paged: Paged) -> Paged:
     """A new collection with the same elements."""
-    if len(paged) > config.PAGES_WRITTEN_BYTES_MAX:
-        raise Refused(WRITES_TOO_MUCH)
     pairs = zip(EMPTY_TREES[paged.kind], paged.trees, strict=True)
     trees = [replace(new, root=old.slice(0, len(old))) for new, old in pairs]
     return replace(paged, trees=tuple(trees), head=None)
@@ -252,17 +293,18 @@ def evaluate(functions: Functions, job: ScriptJob, find: FindPage | None = None)
     paging = Paging(functions, job, find)
     held, changed, packed = paging.open(), Changes(), []
     for steps in job.transactions:
-        own, written, replies = dict(held), Changes(), []
+        own, written = dict(held), Changes()
         try:
             for step in steps:
                 reply, changes = paging.step(KeyStep(*step), own)
-                replies.append(reply)
+                paging.replies.count_writes(changes, written)
+                paging.replies.add(reply)
                 own |= changes
                 written |= changes
         except Refused as refused:
-            packed.append(pack_reply(refused.problem))
+            packed.append(pack_reply(paging.abort(refused)))
             continue
-        packed.append(pack_reply(replies))
+        packed.append(pack_reply(paging.replies.take()))
         held = own
         changed |= written
     return paging.result(packed, changed)

@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from kvnode import config
-from kvnode.core.functions.content import Problem, Refused
+from kvnode.core.functions.content import Refused, refused_read
 from kvnode.protocol.redis.pages import (
     TOO_MUCH_AT_ONCE,
     Child,
@@ -24,11 +24,11 @@ from kvnode.protocol.redis.pages import (
 FindPage = Callable[[bytes, bytes], bytes | None]
 """The key and the digest of a page -> that page, if it is at hand."""
 
-DAMAGED = Problem(
+DAMAGED = refused_read(
     "ERR a page of this collection is lost or damaged: run kvctl check, and delete the key or "
     "restore a backup"
 )
-READS_TOO_MUCH = Problem(
+READS_TOO_MUCH = refused_read(
     f"ERR this would read more than {config.PAGES_READ_BYTES_MAX >> 20} {TOO_MUCH_AT_ONCE}: "
     "use ranges, or HSCAN, SSCAN or ZSCAN"
 )

@@ -23,7 +23,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.functions.content import Problem, Refused
+from kvnode.core.functions.content import Refused, refused_read
 from kvnode.core.functions.paged.reader import PageReader, PagesMissing
 from kvnode.protocol.redis.pages import Child
 
@@ -33,7 +33,7 @@ Items: TypeAlias = list[Any]
 
 ENTRY_OVERHEAD = 3
 """The header of an entry in a page."""
-TOO_MANY = Problem(
+TOO_MANY = refused_read(
     f"ERR this would take more than {config.ELEMENTS_AT_ONCE_MAX} elements of a collection at once: "
     "use ranges, or HSCAN, SSCAN or ZSCAN"
 )

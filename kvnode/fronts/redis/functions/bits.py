@@ -16,6 +16,7 @@ from kvnode.core.functions.integers import integer
 from kvnode.fronts.redis.functions.strings import string
 from kvnode.fronts.redis.table import commands
 
+REDIS_BITS_MAX = 1 << 32
 BAD_OFFSET = Problem("ERR bit offset is not an integer or out of range")
 BAD_BIT = Problem("ERR bit is not an integer or out of range")
 ONE_OR_ZERO = Problem("ERR The bit argument must be 1 or 0.")
@@ -29,7 +30,7 @@ ONLY_GET = Problem("ERR BITFIELD_RO only supports the GET subcommand")
 def _offset(text: bytes, unit: int = 1) -> int:
     offset = integer(text, BAD_OFFSET) * unit
     if not 0 <= offset < config.PAIR_BYTES_CEILING * 8:
-        raise Refused(BAD_OFFSET)
+        raise Refused(Problem(BAD_OFFSET.text, aborts=0 <= offset < REDIS_BITS_MAX))
     return offset
 
 

@@ -21,6 +21,7 @@ from kvnode.core.functions.content import (
     Problem,
     Refused,
     Reply,
+    refused_read,
 )
 from kvnode.core.functions.integers import INT_MAX, integer
 from kvnode.core.functions.paged import tree
@@ -47,7 +48,7 @@ Named: TypeAlias = dict[bytes, Any] | PagedDict
 NOT_POSITIVE = Problem("ERR value is out of range, must be positive")
 OUT_OF_RANGE = Problem("ERR value is out of range")
 NO_OPPOSITE = Problem(f"ERR value is out of range, value must between {-INT_MAX} and {INT_MAX}")
-TOO_MANY = Problem(
+TOO_MANY = refused_read(
     f"ERR value is out of range: the reply would have more than {config.PICKED_BYTES_MAX} bytes"
 )
 
@@ -75,7 +76,7 @@ def unpacked(
         return view
     items = unpack_collection(kind, content.value)
     if items is None:
-        raise Refused(Problem(f"ERR the {KIND_NAMES[kind]} in this key is damaged"))
+        raise Refused(refused_read(f"ERR the {KIND_NAMES[kind]} in this key is damaged"))
     return dict.fromkeys(items) if kind == SET else items
 
 

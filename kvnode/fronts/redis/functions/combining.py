@@ -11,7 +11,9 @@ from __future__ import annotations
 import math
 import operator
 from collections.abc import Callable, Mapping, Sequence
+from typing import TypeVar
 
+from kvnode import config
 from kvnode.core.functions.content import (
     GONE,
     NO_ARRAY,
@@ -23,6 +25,7 @@ from kvnode.core.functions.content import (
     Refused,
     Reply,
     Unordered,
+    refused_read,
 )
 from kvnode.fronts.redis.functions import lists, sets, zsets
 from kvnode.fronts.redis.functions.collection import at_least, holding, whole
@@ -42,6 +45,7 @@ AGGREGATES: dict[bytes, Callable[[float, float], float]] = {
     b"MAX": max,
 }
 UNION, INTER, DIFF = range(3)
+T = TypeVar("T")
 
 
 # ---- moves -------------------------------------------------------------------------------------
@@ -105,6 +109,24 @@ def _pop_first(*, ranked: bool) -> Command:
 # ---- unions, intersections and differences -----------------------------------------------------
 
 
+def _operands(
+    keys: Args, held: Held, unpack: Callable[[Content], Mapping[bytes, T]]
+) -> list[Mapping[bytes, T]]:
+    """The elements of each key. Raises `Refused` if they are too many together."""
+    operands, count = [], 0
+    for key in keys:
+        operands.append(unpack(held[key]))
+        count += len(operands[-1])
+        if count > config.COMBINED_ELEMENTS_MAX:
+            text = f"ERR this would combine more than {config.COMBINED_ELEMENTS_MAX} elements"
+            raise Refused(refused_read(f"{text}: do it in parts"))
+    return operands
+
+
+def _unscored(content: Content) -> dict[bytes, None]:
+    return whole(sets.members(content))
+
+
 def _members(how: int, operands: Sequence[Mapping[bytes, object]]) -> list[bytes]:
     if how == UNION:
         return list({member: None for operand in operands for member in operand})
@@ -123,7 +145,7 @@ def _stored(
 
 def _of_sets(how: int, *, stores: bool = False) -> Command:
     def combine(keys: Args, args: Args, held: Held) -> tuple[Reply, Changes]:
-        found = _members(how, [whole(sets.members(held[key])) for key in keys[stores:]])
+        found = _members(how, _operands(keys[stores:], held, _unscored))
         return _stored(keys[0], held, SET, found) if stores else (Unordered(tuple(found)), {})
 
     return combine
@@ -143,7 +165,7 @@ def _limit(args: Args) -> int | None:
 def sintercard(keys: Args, args: Args, held: Held) -> tuple[Reply, Changes]:
     """SINTERCARD."""
     limit = _limit(args)
-    return len(_members(INTER, [whole(sets.members(held[key])) for key in keys])[:limit]), {}
+    return len(_members(INTER, _operands(keys, held, _unscored))[:limit]), {}
 
 
 def _scored(content: Content) -> Scores:
@@ -156,7 +178,7 @@ def _scored(content: Content) -> Scores:
 
 def zintercard(keys: Args, args: Args, held: Held) -> tuple[Reply, Changes]:
     """ZINTERCARD."""
-    return len(_members(INTER, [_scored(held[key]) for key in keys])[: _limit(args)]), {}
+    return len(_members(INTER, _operands(keys, held, _scored))[: _limit(args)]), {}
 
 
 def _number(score: float) -> float:
@@ -166,7 +188,7 @@ def _number(score: float) -> float:
 
 def _of_zsets(how: int, *, stores: bool = False) -> Command:
     def combine(keys: Args, args: Args, held: Held) -> tuple[Reply, Changes]:
-        operands = [_scored(held[key]) for key in keys[stores:]]
+        operands = _operands(keys[stores:], held, _scored)
         weights, aggregate, with_scores = [1.0] * len(operands), AGGREGATES[b"SUM"], False
         at = 0
         while at < len(args):

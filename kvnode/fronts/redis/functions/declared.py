@@ -15,6 +15,7 @@ from kvnode.fronts.redis.functions import (
     expiry,
     hashes,
     keys,
+    lcs,
     lists,
     moves,
     sets,
@@ -57,7 +58,7 @@ def _is_plain_set(args: Sequence[bytes]) -> bool:
 
 DECLARED = FunctionSet(
     steps=_STEPS,
-    several=moves.FUNCTIONS | combining.FUNCTIONS,
+    several=moves.FUNCTIONS | combining.FUNCTIONS | {b"LCS": lcs.lcs_under_locks},
     reads=(_READONLY & {*_STEPS, *streams.FUNCTIONS}) | {b"OBJECT", b"kv:size", streams.READ_AFTER},
     blind={b"SET": _is_plain_set, b"SETEX": always, b"PSETEX": always, b"UNLINK": always},
     paged=streams.FUNCTIONS | table((b"kv:size", keys.size, 0, 0)),

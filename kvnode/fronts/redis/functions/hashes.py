@@ -19,6 +19,7 @@ from kvnode.core.functions.content import (
     Problem,
     Refused,
     Rows,
+    refused_read,
     wrong_number,
 )
 from kvnode.core.functions.integers import integer
@@ -60,7 +61,7 @@ def hmget(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     found = tuple(held.get(name) for name in args)
     room = min(len(content.value or b""), config.PAGES_READ_BYTES_MAX) + config.REPEATED_BYTES_MAX
     if sum(map(len, filter(None, found))) > room:
-        return Outcome(Problem("ERR the reply would be too long: name each field once"))
+        return Outcome(refused_read("ERR the reply would be too long: name each field once"))
     return Outcome(found)
 
 

@@ -10,14 +10,26 @@ Computation Revisited", 2004). The length for the first `i` bytes is the number 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from kvnode import config
-from kvnode.core.functions.content import SYNTAX, Pairs, Problem, Refused, Reply
+from kvnode.core.functions.content import (
+    SYNTAX,
+    Changes,
+    Content,
+    Pairs,
+    Problem,
+    Refused,
+    Reply,
+    refused_read,
+)
 from kvnode.core.functions.integers import integer
 
-TOO_LONG = Problem("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
+NOT_STRINGS = Problem("ERR The specified keys must contain string values")
+TOO_LONG = refused_read(
+    "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len"
+)
 LENGTH_OR_INDEXES = Problem("ERR If you want both the length and indexes, please just use IDX.")
 
 
@@ -89,6 +101,16 @@ def lcs(first: bytes, second: bytes, args: Sequence[bytes]) -> Reply:
         _ends(match, b"WITHMATCHLEN" in words) for match in matches if match.length >= least
     )
     return Pairs(((b"matches", shown), (b"len", sum(match.length for match in matches))))
+
+
+def lcs_under_locks(
+    keys: Sequence[bytes], args: Sequence[bytes], held: Mapping[bytes, Content]
+) -> tuple[Reply, Changes]:
+    """LCS as a step of a transaction that writes, which must know of a refusal before it commits."""
+    first, second = held[keys[0]], held[keys[-1]]
+    if any(content.value is not None and content.kind for content in (first, second)):
+        raise Refused(NOT_STRINGS)
+    return lcs(first.value or b"", second.value or b"", args), {}
 
 
 def _ends(match: Match, with_length: bool) -> Reply:

@@ -23,13 +23,14 @@ from kvnode.fronts.redis.databases import SAME_OBJECT
 from kvnode.fronts.redis.functions.declared import FUNCTIONS
 from kvnode.fronts.redis.keyed import PLAIN, request_of
 from kvnode.fronts.redis.table import Handler
+from kvnode.fronts.redis.unsupported import allowed_in_scripts_of_redis
 from kvnode.fronts.redis.xread import StreamRead
 from kvnode.protocol.notifications import Publication, Topic, total_size_problem
 from kvnode.protocol.redis.databases import MARK, stored_key
 
-UNKNOWN = Problem("ERR Unknown Redis command called from script")
+UNKNOWN = "ERR Unknown Redis command called from script"
 MISCOUNTED = Problem("ERR Wrong number of args calling Redis command from script")
-NOT_ALLOWED = Problem("ERR This Redis command is not allowed from script")
+NOT_ALLOWED = "ERR This Redis command is not allowed from script"
 READ_ONLY = Problem("ERR Write commands are not allowed from read-only scripts.")
 DISCARDED = Problem("ERR this run of the script lacks keys or pages")
 DELETES = (b"del", b"DEL")
@@ -85,7 +86,9 @@ class ScriptKeys:
             return self._call_plain(command[0].upper(), command[1], command[2:])
         spec = look_up(command)
         if isinstance(spec, Problem):
-            return MISCOUNTED if spec.text.startswith("ERR wrong number") else UNKNOWN
+            if spec.text.startswith("ERR wrong number"):
+                return MISCOUNTED
+            return Problem(UNKNOWN, aborts=allowed_in_scripts_of_redis(command[0]))
         if self.read_only and "write" in spec.flags:
             return READ_ONLY
         try:
@@ -100,7 +103,7 @@ class ScriptKeys:
             case Fan() as fan:
                 return self._run(fan)
             case _:
-                return NOT_ALLOWED
+                return Problem(NOT_ALLOWED, aborts=allowed_in_scripts_of_redis(command[0]))
 
     def _call_plain(self, name: bytes, key: bytes, args: Sequence[bytes]) -> Reply:
         """The short way for nearly all commands; `_run` would come to the same."""
@@ -129,7 +132,7 @@ class ScriptKeys:
         self._held[name] = content
         return content
 
-    def _request(self, spec: Spec, args: Sequence[bytes]) -> Request:
+    def _request(self, spec: Spec, args: Sequence[bytes]) -> Request | None:
         match spec.name:
             case "time":
                 self.timed = True
@@ -153,13 +156,13 @@ class ScriptKeys:
                 self._shared.seed += 1
                 return request_of(spec, args, self._shared.seed)
             case _:
-                return Known(NOT_ALLOWED)
+                return None
 
     def _publish(self, message: Publication) -> Reply:
         if not message.channel.startswith(self.channel_prefixes):
             return Problem("NOPERM this channel is outside the scope of the script's user")
         if problem := total_size_problem(self._published_bytes + message.size):
-            return Problem(f"ERR {problem}")
+            return Problem(f"ERR {problem}", aborts=True)
         self._published_bytes += message.size
         self.messages.append(message)
         return self.receivers.get(message.topic, 0)
@@ -169,13 +172,17 @@ class ScriptKeys:
         for key in keys:
             if not 0 < len(key) <= config.KEY_BYTES_MAX:
                 most = config.KEY_BYTES_MAX
-                return Problem(f"ERR a key has 1 to {most} bytes here, this one has {len(key)}")
+                return Problem(
+                    f"ERR a key has 1 to {most} bytes here, this one has {len(key)}", aborts=True
+                )
         contents = {key: as_stored(self._held.get(key) or self._load(key)) for key in keys}
         try:
             replies, changes = self._paging.run(fan.runs, contents)
         except PagesMissing:
             self._shared.calls_ahead += 1
             return fan.join(self._paging.run(fan.runs, dict.fromkeys(keys, GONE))[0])
+        except Refused as refused:
+            return refused.problem
         return self._write(changes) or fan.join(replies)
 
     def _write(self, changes: dict[bytes, Content]) -> Problem | None:

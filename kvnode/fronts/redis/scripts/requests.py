@@ -23,12 +23,12 @@ from kvnode.core.functions.integers import integer
 from kvnode.fronts.common.asking import Known, Request, Run, Then, Together
 from kvnode.fronts.redis.keyed import TOO_FEW_KEYS
 from kvnode.protocol.redis.databases import MARK
-from kvnode.protocol.transactions import SCRIPT
+from kvnode.protocol.transactions import READS_ONLY, SCRIPT
 
 Args = Sequence[bytes]
 
-WRITES, READS_ONLY, COMPILES = b"rw", b"ro", b"load"
-"""The modes of a script's run."""
+WRITES, COMPILES = b"rw", b"load"
+"""The modes of a script's run, beside `READS_ONLY`."""
 LIMITED = b"|"
 """Follows the mode of a script whose channels are limited, and comes before their prefix."""
 EVALSHA = frozenset((b"evalsha", b"EVALSHA"))
@@ -90,7 +90,7 @@ class ScriptCache:
         source, count = args[0], _key_count(args)
         if len(source) > config.SCRIPT_BYTES_MAX:
             limit = f"the limit is {config.SCRIPT_BYTES_MAX}"
-            raise Refused(Problem(f"ERR the script has {len(source)} bytes; {limit}"))
+            raise Refused(Problem(f"ERR the script has {len(source)} bytes; {limit}", aborts=True))
         sha = sha_of(source)
         self._forget(sha)
         self._sources[sha] = source

@@ -1,0 +1,35 @@
+"""Whether the values of many keys would fit into memory, judged before any is sent for.
+
+Promises: it reads little more than the limit, and nothing while the keys cannot exceed that. Never:
+refuses a command for an estimate: only a group, whose commands are then sent in smaller ones.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from kvnode import config
+from kvnode.core.functions.content import Problem
+from kvnode.core.functions.replies import over_budget
+from kvnode.core.state.local import Local
+from kvnode.protocol.transactions import Transact
+
+
+def values_problem(local: Local, request: Transact, keys: Sequence[bytes]) -> Problem | None:
+    """The error of a transaction whose keys hold too much, going by this node's copies."""
+    limit = request.bytes_max(local.settings)
+    largest = local.caches.largest_pair_bytes
+    if len(keys) * largest <= limit:
+        return None
+    room = limit
+    if request.grouped and not local.routes.sole_peers:
+        own = [key for key in keys if local.routes.holds_all((key,))]
+        room = limit * len(own) // len(keys)
+        keys = own
+    step = max(1, 2 * config.GROUP_BYTES_MAX // largest)
+    for start in range(0, len(keys), step):
+        registers = local.outbox.registers_of(keys[start : start + step])
+        room -= sum(map(len, filter(None, registers)))
+        if room < 0:
+            return over_budget(limit)
+    return None
