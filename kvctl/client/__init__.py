@@ -9,6 +9,7 @@ pool.py        the pumps of a `Client`, one for each thread that waits; `pool_as
                `AsyncClient`
 pump.py        turns a session and its sockets
 session.py     the requests in flight, from the first attempt to the outcome; pure
+attempts.py    the states of a request's attempts, as a table
 routes.py      where a request may go
 retries.py     which requests may be sent again, and when
 hedging.py     which requests may be at two nodes at once, and when

@@ -1,6 +1,6 @@
 """A call: one request of a client, from its first attempt to its outcome.
 
-It only holds values. `session.py` decides where the request goes, and sends it.
+It holds values, and follows the table of `attempts.py`. `session.py` decides where it goes, and sends it.
 """
 
 from __future__ import annotations
@@ -9,10 +9,11 @@ from collections.abc import Callable
 from math import inf
 from typing import NamedTuple, TypeAlias
 
+from kvctl.client.attempts import AT_NODE, QUEUED, WITH_RIVAL, AttemptEvent, advance
 from kvctl.client.clocks import monotonic
 from kvctl.client.errors import KvError
 from kvnode.protocol.authors import Author
-from kvnode.protocol.requests import ClientReply, ClientRequest
+from kvnode.protocol.requests import ClientReply, ClientRequest, Put
 
 GRACE_S = 0.3
 """How long after the deadline of a request the client still waits for the node to say what became
@@ -31,8 +32,6 @@ class Attempt(NamedTuple):
 
     ask: ClientRequest
     address: str
-    refused: bool = False
-    """Whether it has ended without a trace."""
 
 
 class Call:
@@ -48,7 +47,7 @@ class Call:
         "fixed_author",
         "grace",
         "hedge_at",
-        "judged_all",
+        "in_doubt",
         "lost",
         "notify",
         "outcome",
@@ -57,6 +56,7 @@ class Call:
         "refused",
         "rival",
         "sent_at",
+        "state",
         "tried",
         "wanted_hedge",
     )
@@ -99,11 +99,28 @@ class Call:
         """When it may go to a second node."""
         self.wanted_hedge = False
         self.rival: Attempt | None = None
-        """The attempt before the present one, if that may still be answered or has left no trace."""
-        self.judged_all = True
-        """False if its node may not know that another attempt may have been applied."""
+        """The attempt before the latest. Invariant: it is set in the states `WITH_RIVAL` alone."""
+        self.state = QUEUED
+        self.in_doubt = False
         self.pause = BACKOFF_S
         self.outcome: Outcome | None = None
+
+    def on(self, event: AttemptEvent) -> None:
+        """Take one step in the table of attempts."""
+        before = self.state
+        self.state, self.in_doubt = advance(before, event, in_doubt=self.in_doubt)
+        if event is AttemptEvent.LATE and before in AT_NODE:
+            self.rival = Attempt(self.ask, self.address)
+        elif event in (AttemptEvent.REFUSED, AttemptEvent.UNKNOWN) and self.rival is not None:
+            self.tried = (*self.tried, self.address)
+            self.ask, self.address = self.rival
+        if self.state not in WITH_RIVAL:
+            self.rival = None
+
+    @property
+    def maybe_applied(self) -> bool:
+        """Whether this is a put, and another attempt than its latest open one may be applied."""
+        return type(self.ask) is Put and (self.in_doubt or self.state in WITH_RIVAL)
 
 
 class Budget:

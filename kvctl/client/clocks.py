@@ -46,7 +46,7 @@ UNKNOWN = ClockReading(0.0, -inf, -inf)
 class Clocks:
     """The readings of one session."""
 
-    __slots__ = ("_awake_since", "_polled_at", "_questions", "date", "nodes")
+    __slots__ = ("_alive_at", "_awake_since", "_polled_at", "_questions", "date", "nodes")
 
     def __init__(self) -> None:
         self.nodes: dict[str, ClockReading] = {}
@@ -55,6 +55,8 @@ class Clocks:
         """The time of day. Invariant: it expires no earlier than any of `nodes`."""
         self._questions: dict[str, dict[int, float]] = {}
         """Address -> request id of each question without an answer -> when it was asked."""
+        self._alive_at: dict[str, float] = {}
+        """Address -> when the latest question was asked that it has answered."""
         self._polled_at = -inf
         self._awake_since = -inf
         """Since when the client has looked for answers without a pause."""
@@ -81,6 +83,10 @@ class Clocks:
         """Whether a fresh answer of this node may still come."""
         return any(now - asked <= FRESH_S for asked in self._questions.get(address, {}).values())
 
+    def has_answered_since(self, address: str, since: float) -> bool:
+        """Whether this node has answered a question that was asked at this time or later."""
+        return self._alive_at.get(address, -inf) >= since
+
     def is_question(self, address: str, rid: int) -> bool:
         """Whether this is the id of an unanswered question to this node."""
         return rid in self._questions.get(address, ())
@@ -95,6 +101,7 @@ class Clocks:
         """Take the time from a node's answer."""
         self.polls(now)
         asked = self._questions.get(address, {}).pop(welcome.rid, -inf)
+        self._alive_at[address] = max(asked, self._alive_at.get(address, -inf))
         fresh = now - asked <= FRESH_S
         read_at_once = fresh or self._awake_since - asked <= FRESH_S
         steady = ClockReading(

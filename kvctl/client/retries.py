@@ -19,6 +19,7 @@ from kvnode.protocol.requests import (
     Failed,
     Get,
     Put,
+    can_be_fenced,
     safe_to_retry,
 )
 from kvnode.protocol.transactions import Transact
@@ -28,11 +29,6 @@ from kvnode.protocol.wire import Condition, Error
 
 class Paused(list[tuple[float, Call]]):
     """The requests that wait until a time of their own, each with that time."""
-
-    @property
-    def calls(self) -> list[Call]:
-        """The requests alone."""
-        return [call for _, call in self]
 
     def back_off(self, call: Call, now: float, rng: Random) -> None:
         """Let a request wait, longer than it did before, but not beyond its deadline."""
@@ -70,15 +66,18 @@ def may_succeed_elsewhere(ask: ClientRequest, failed: Failed, left_s: float) -> 
     return repeatable and unknown and left_s > GRACE_S
 
 
-def may_have_been_applied(ask: ClientRequest) -> bool:
-    """Whether an attempt before this one may have been applied."""
-    return isinstance(ask, Put) and ask.retry
+def rules_out(ask: ClientRequest, failed: Failed) -> bool:
+    """Whether an answer shows that no attempt at a write was applied, and that none can be.
 
-
-def judges_every_attempt(ask: ClientRequest, failed: Failed) -> bool:
-    """Whether the node knows best if this write was applied: its register lists its writes."""
-    compares = isinstance(ask, Put) and ask.mode == STRONG and ask.condition == Condition.MATCH
-    return compares and failed.error == Error.CONFLICT
+    `ask` is the latest attempt. See docs/internals/conditions.md.
+    """
+    if not isinstance(ask, Put) or ask.mode != STRONG or failed.error != Error.CONFLICT:
+        return False
+    if failed.final and can_be_fenced(ask):
+        return True
+    # Nodes that do not know `final` say it in this way.
+    knew_of_others = ask.retry and failed.rid == ask.rid
+    return knew_of_others and ask.condition == Condition.MATCH and not failed.maybe_applied
 
 
 def unanswered(ask: ClientRequest, why: str, *, connected: bool) -> KvError:

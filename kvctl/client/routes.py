@@ -142,6 +142,11 @@ class Routes:
         self.ranking.overtaken(address, now * 1000)
         self.reached.discard(address)
 
+    @property
+    def mute(self) -> list[str]:
+        """The nodes that have not answered since they were overtaken."""
+        return [place for place in self.slow if place not in self.reached]
+
     def forgive(self, now: float) -> list[str]:
         """Give slow nodes their share back in time. Returns those that stay slow for want of any answer."""
         over = self.ranking.expire(now * 1000)

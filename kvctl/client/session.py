@@ -7,6 +7,9 @@ A session touches no socket: `links.py` carries its messages, or the simulator d
 clock and reads that whenever it needs the time, so an idle client has no old time to act on. A put
 leaves only for a node whose clock was read within the last minute.
 
+What has become of a request's attempts is its state in `attempts.py`. A session turns answers and
+silence into the events of that table, and chooses what to try next.
+
     start() ─► routes.py: where to ─► take() ──► sockets ──► receive() ─► call.outcome
                    ▲                                             │ the ring has changed: ask for it
                    └─── retries.py: lost(), silent, refused ◄────┘
@@ -23,7 +26,18 @@ from random import Random
 import msgspec
 
 from kvctl.client import naming, retries
-from kvctl.client.call import Attempt, Call, Outcome
+from kvctl.client.attempts import (
+    AFTER_SEND,
+    AT_NODE,
+    AWAITING_WELCOME,
+    ENDED,
+    IN_QUEUE,
+    QUEUED,
+    SENT,
+    WITH_RIVAL,
+    AttemptEvent,
+)
+from kvctl.client.call import Call, Outcome
 from kvctl.client.clocks import UNKNOWN, Clocks, monotonic
 from kvctl.client.errors import Indeterminate, KvError, Overloaded, Refused, Unavailable, error_of
 from kvctl.client.hedging import VERDICTS, Hedges
@@ -48,6 +62,7 @@ from kvnode.protocol.requests import (
     Scanned,
     Welcome,
     Written,
+    can_be_fenced,
     no_local_owner,
     second_round,
     to_register,
@@ -55,7 +70,7 @@ from kvnode.protocol.requests import (
 from kvnode.protocol.ring import Ring, hash_slot
 from kvnode.protocol.transactions import Transact
 from kvnode.protocol.types import EVENTUAL, STRONG
-from kvnode.protocol.wire import Error
+from kvnode.protocol.wire import Condition, Error
 
 PATIENCE_S_MIN = 0.05
 """The shortest time that a session waits for one node before it asks the next one."""
@@ -70,6 +85,8 @@ RELEASE_S = 0.002
 """How often the session looks whether nodes have room for requests that it keeps back."""
 KNOCK_S = 0.01
 """How often a request of mode `strong` looks whether its owner has given a sign of life."""
+JUST_READ_S = 0.001
+"""A write with `if_match` that begins so soon after an answer of its node is not probed."""
 NEED_TIME = frozenset((Put, SetFault, Transact))
 """The requests that wait for a reading of their node's clock. The first two carry a deadline. A
 transaction reads, and then writes expiry times that are counted from that reading."""
@@ -114,16 +131,15 @@ class Session:
         self.hedges = Hedges()
         self._clocks = Clocks()
         self._pending: dict[int, Call] = {}
-        """Request id -> a request that waits for its node."""
+        """The id of its latest attempt -> a request in a state `AT_NODE` or `AWAITING_WELCOME`."""
         self._earlier: dict[int, Call] = {}
         """The id of an earlier attempt -> its request, which went on to another node because the
         first one was late. An answer to any attempt ends the request."""
-        self._undated: dict[int, Call] = {}
-        """Those of `_pending` that have not left yet, because their node has not told its time."""
         self._unnamed: list[Call] = []
         """Writes that were started while the time of day was not known, in their order."""
         self._out: dict[str, list[ClientRequest]] = {}
         """Address -> the messages to send there."""
+        self._answered_at: dict[str, float] = {}
         self._paused = Paused()
         self._throttles = Throttles()
         self._release_at = 0.0
@@ -163,15 +179,12 @@ class Session:
         for address in self._endpoints:
             self._knock(address)
 
-    def start(self, call: Call, *, released: bool = False) -> None:
-        """Send a request on its way.
-
-        The id of `call.ask` must be a new one. `released` means that the request has waited for its
-        node already and is not kept back again.
-        """
+    def start(self, call: Call, released: bool = False) -> None:
+        """Send a request with a new id. released: it has waited, and is not kept back again."""
         # Every request comes through here. The usual way, to the first owner of a key, is written
         # out: each further function call would cost a get several per cent of its time.
         ask, routes, now = call.ask, self._routes, self.clock()
+        kind = type(ask)
         call.began = call.began or now
         if type(ask) is Put and ask.author and not ask.number and call.author is None:
             call.author = self.author
@@ -205,16 +218,19 @@ class Session:
         call.sent_at = now
         self._pending[ask.rid] = call
         hedges = self.hedges
-        if not call.pinned and (delay := hedges.delays.get(type(ask))):
+        if not call.pinned and (delay := hedges.delays.get(kind)):
             call.hedge_at = now + delay.ms / 1000
             if call.hedge_at < hedges.due_at:
                 hedges.due_at = call.hedge_at
-        if type(ask) in NEED_TIME:
+        if kind in NEED_TIME:
             ahead_ms, renew_at, expires_at = self._clocks.nodes.get(address, UNKNOWN)
             if now >= renew_at:
                 self.ask_time(address)
-            if call.began >= expires_at:
-                self._undated[ask.rid] = call
+            if call.began >= expires_at or (
+                type(ask) is Put and ask.condition and self._needs_probe(call)
+            ):
+                self._advance(call, AttemptEvent.GREET)
+                self.ask_time(address)
                 return
             until = int(call.deadline * 1000 + ahead_ms)
             if type(ask) is Put and not call.pinned:
@@ -223,11 +239,31 @@ class Session:
                 call.ask = ask = msgspec.structs.replace(call.ask, deadline=until, hedge_at=late_at)
             elif type(ask) is not Transact:
                 call.ask = ask = msgspec.structs.replace(call.ask, deadline=until)
-        box = self._out.get(address)
-        if box is None:
-            self._out[address] = [ask]
+        call.state = AFTER_SEND[call.state]
+        if address in self._out:
+            self._out[address].append(ask)
         else:
-            box.append(ask)
+            self._out[address] = [ask]
+
+    def _needs_probe(self, call: Call) -> bool:
+        """Whether a write has to wait for a sign of life: at a paused node nothing could rule it out."""
+        ask = call.ask
+        if type(ask) is not Put or not ask.condition or call.pinned or can_be_fenced(ask):
+            return False
+        just_read = call.began - self._answered_at.get(call.address, -inf) < JUST_READ_S
+        if just_read and ask.condition == Condition.MATCH:
+            return False
+        return not self._clocks.has_answered_since(call.address, call.began)
+
+    def _advance(self, call: Call, event: AttemptEvent) -> None:
+        """Apply an event to a request, and file it under the ids of the attempts that are open then."""
+        self._pending.pop(call.ask.rid, None)
+        call.on(event)
+        if call.state in AT_NODE or call.state in AWAITING_WELCOME:
+            self._earlier.pop(call.ask.rid, None)
+            self._pending[call.ask.rid] = call
+        if call.rival is not None:
+            self._earlier[call.rival.ask.rid] = call
 
     def _await_sign_of_life(self, call: Call) -> str:
         """The address for a request of mode `strong`: the first owner, or else member, that
@@ -298,19 +334,19 @@ class Session:
                 self._unnamed.append(call)
             elif call.outcome is None:
                 naming.give_name(call, clocks.wall_ms(now))
-        for call in self._undated_at(address):
-            if clocks.knows(address, call.began):
-                self._forget_attempt(call.ask.rid)
+        for call in self._awaiting_welcome(address):
+            if self._needs_probe(call):
+                self.ask_time(address)
+            elif clocks.knows(address, call.began):
+                self._advance(call, AttemptEvent.WELCOME)
                 naming.correct_name(call, now, clocks.wall_ms(now))
                 self.start(call, released=True)
 
-    def _undated_at(self, address: str) -> list[Call]:
-        return [call for call in self._undated.values() if call.address == address]
-
-    def _forget_attempt(self, rid: int) -> Call | None:
-        """Wait no longer for the attempt with this id. Returns its request, if it was waited for."""
-        self._undated.pop(rid, None)
-        return self._pending.pop(rid, None)
+    def _awaiting_welcome(self, address: str) -> list[Call]:
+        calls = self._pending.values()
+        return [
+            call for call in calls if call.state in AWAITING_WELCOME and call.address == address
+        ]
 
     def _learn(self, welcome: Welcome) -> None:
         if self.ring is None or welcome.ring.epoch > self.ring.epoch:
@@ -319,7 +355,7 @@ class Session:
             self._routes.learn(welcome.ring)
         if self.welcome is None or welcome.ring.epoch >= self.welcome.ring.epoch:
             self.welcome = welcome
-        call = self._pending.pop(welcome.rid, None)
+        call = self._pending.get(welcome.rid)
         if call is not None:
             self._end(call, welcome)
 
@@ -333,7 +369,8 @@ class Session:
         else:
             routes.reached.add(address)
         if messages:
-            self.hedges.on_answers(len(messages), self._pending.get(messages[0].rid), self.clock())
+            self._answered_at[address] = now = self.clock()
+            self.hedges.on_answers(len(messages), self._pending.get(messages[0].rid), now)
         for message in messages:
             kind = type(message)
             if kind is Got or kind is Written:
@@ -346,53 +383,65 @@ class Session:
             elif kind is Failed:
                 self._failed(address, message)  # type: ignore[arg-type]
             else:
-                call = self._pending.pop(getattr(message, "rid", 0), None)
+                call = self._pending.get(getattr(message, "rid", 0))
                 if call is not None:
                     self._end(call, message)
         if self._throttles and self.now >= self._release_at:
             self._release()
 
     def _settle(self, address: str, reply: Got | Written) -> None:
+        # Without earlier attempts, the step from SENT to ENDED is written out, as in `start`.
         call = self._answered(reply.rid) if self._earlier else self._pending.pop(reply.rid, None)
         if self.ring is not None and reply.epoch > self.ring.epoch:
             self._follow(address)
-        if call is None or call.outcome is not None:
+        if call is None:
             return
         if type(reply) is Written and reply.unreplaced:
             assert type(call.ask) is Put
             self._begin_second_round(address, call, second_round(call.ask, reply.unreplaced))
-            return
-        call.outcome = reply
-        if call.notify is not None:
-            call.notify(call)
+        elif self._earlier:
+            self._end(call, reply)
+        else:
+            call.state = ENDED
+            call.outcome = reply
+            if call.notify is not None:
+                call.notify(call)
+
+    def _call_of(self, rid: int) -> Call | None:
+        """The request of an attempt whose answer still counts."""
+        call = self._pending.get(rid) or self._earlier.get(rid)
+        return None if call is None or call.state is ENDED else call
 
     def _answered(self, rid: int) -> Call | None:
-        """The request of an attempt that has succeeded. No other attempt at it is waited for."""
-        call = self._pending.pop(rid, None)
-        if call is None:
-            call = self._earlier.pop(rid, None)
-            if call is not None and self._forget_attempt(call.ask.rid):
-                self.hedges.delays[type(call.ask)].in_vain(self.now * 1000)
-        elif call.rival is not None and not call.rival.refused:
+        """The same for an answer that makes all others needless. Notes which node was quicker."""
+        call = self._call_of(rid)
+        if call is None or call.state in IN_QUEUE:
+            return call
+        if rid != call.ask.rid:
+            self.hedges.delays[type(call.ask)].in_vain(self.now * 1000)
+        elif call.rival is not None:
             self._routes.overtaken(call.rival.address, self.now)
         return call
 
     def _begin_second_round(self, address: str, call: Call, ask: Get | Put) -> None:
         """Go on with a write in a way that is only safe while it is not acknowledged."""
+        assert type(ask) is Put
         if self._clocks.age(address, self.now) > REREAD_S:
             self.ask_time(address)  # after a slow reading, all puts look late
+        was_queued = call.state in IN_QUEUE
+        traceless = not (ask.retry or call.maybe_applied)
+        self._advance(call, AttemptEvent.REFUSED if traceless else AttemptEvent.SECOND_ROUND)
         self._earlier = {rid: other for rid, other in self._earlier.items() if other is not call}
         call.ask = ask
-        call.rival = None
         call.tried = ()
-        waiting = chain(self._paused.calls, *(each.held for each in self._throttles.values()))
-        if call not in waiting:
+        if not was_queued:
             self._send_again(call, released=True)
 
-    def _end(self, call: Call, outcome: Outcome) -> None:
-        if call.outcome is not None:
+    def _end(self, call: Call, outcome: Outcome, event: AttemptEvent = AttemptEvent.END) -> None:
+        if call.state is ENDED:
             return  # an earlier attempt was answered while this one waited to be sent
-        if outcome is call.refused and retries.may_have_been_applied(call.ask):
+        self._advance(call, event)
+        if outcome is call.refused and call.maybe_applied:
             # That node has left no trace, but a later one may have.
             outcome = retries.unanswered(call.ask, outcome.message, connected=True)
         call.outcome = outcome
@@ -401,7 +450,7 @@ class Session:
 
     def _on_strong_key(self, address: str, failed: Failed) -> None:
         call = self._answered(failed.rid)
-        if call is not None and call.outcome is None and type(call.ask) is Put:
+        if call is not None and type(call.ask) is Put:
             ask = to_register(call.ask, maybe_applied=failed.maybe_applied)
             self._begin_second_round(address, call, ask)
 
@@ -411,28 +460,62 @@ class Session:
         if self._clocks.is_question(address, failed.rid):
             # What has waited for this answer would have been refused alike.
             self._clocks.forget(address)
-            for waiting in self._undated_at(address):
+            for waiting in self._awaiting_welcome(address):
                 self._failed(address, msgspec.structs.replace(failed, rid=waiting.ask.rid))
-        call = self._forget_attempt(failed.rid)
         if self.ring is not None and failed.epoch > self.ring.epoch:
             self._follow(address)
+        call = self._call_of(failed.rid)
         if call is None:
-            return self._earlier_failed(address, failed)
+            return None
+        if retries.rules_out(call.ask, failed):
+            self._answered(failed.rid)
+            conflict = error_of(msgspec.structs.replace(failed, maybe_applied=False))
+            return self._end(call, conflict, AttemptEvent.RULED_OUT)
+        if failed.rid not in self._pending:
+            return self._earlier_failed(address, call, failed)
         if failed.error == Error.REFUSED and self._clocks.knows(address, call.began):
             # The node's clock may have jumped, so that the deadline of the request made no sense.
             self._clocks.forget(address)
-        if call.rival is not None:
-            return self._hedge_failed(address, call, failed)
-        return self._retry_or_fail(address, call, failed)
+        return self._latest_failed(address, call, failed)
+
+    def _earlier_failed(self, address: str, call: Call, failed: Failed) -> None:
+        del self._earlier[failed.rid]
+        if call.rival is None or call.rival.ask.rid != failed.rid:
+            return
+        if not self.hedges.left_no_trace(address, failed):
+            self._advance(call, AttemptEvent.RIVAL_UNKNOWN)
+            return
+        self._advance(call, AttemptEvent.RIVAL_REFUSED)
+        # If it is the hedge that has met a paused node, a third attempt can rule it out.
+        self._hedge_at(call, self.now if failed.error == Error.CONFLICT else inf)
+
+    def _latest_failed(self, address: str, call: Call, failed: Failed) -> None:
+        verdict = failed.error in VERDICTS
+        if verdict and call.rival is not None:
+            self._routes.overtaken(call.rival.address, self.now)
+            if not failed.maybe_applied:
+                self._advance(call, AttemptEvent.RIVAL_UNKNOWN)  # its answer would be the same
+        maybe_applied = failed.maybe_applied
+        if type(call.ask) is Put and call.ask.retry:
+            maybe_applied = not self.hedges.left_no_trace(address, failed)
+        self._close_attempt(call, maybe_applied=maybe_applied)
+        if call.state is SENT:
+            self._hedge_at(call, inf if verdict or failed.error == Error.OVERLOADED else self.now)
+            return
+        if not call.in_doubt:
+            failed = msgspec.structs.replace(failed, maybe_applied=False)
+        self._retry_or_fail(address, call, failed)
+
+    def _close_attempt(self, call: Call, *, maybe_applied: bool) -> None:
+        """The latest attempt is over. The request is QUEUED then, or SENT if it had a rival."""
+        unknown = maybe_applied and call.state in AT_NODE
+        self._advance(call, AttemptEvent.UNKNOWN if unknown else AttemptEvent.REFUSED)
 
     def _retry_or_fail(self, address: str, call: Call, failed: Failed) -> None:
         """The only open attempt at a request has failed."""
+        assert call.state is QUEUED
         in_time = self.now < call.deadline
         if failed.error == Error.OVERLOADED and in_time:
-            # This attempt left no trace. The one before it may have left one, and then the nodes
-            # know by its name that this is the same write. A node that forwards makes attempts, too.
-            if failed.maybe_applied and isinstance(call.ask, Put):
-                call.ask = msgspec.structs.replace(call.ask, retry=True)
             if _speaks_for_others(call.ask):
                 self._throttle(address, ended=1).refuse(call, self.now)
             else:
@@ -441,9 +524,7 @@ class Session:
         if not failed.maybe_applied and in_time:
             if failed.error == Error.UNAVAILABLE and getattr(call.ask, "mode", EVENTUAL) == STRONG:
                 call.refused = error_of(failed)
-            if failed.error in (Error.UNAVAILABLE, Error.REFUSED) and self._try_next(
-                call, maybe_applied=False
-            ):
+            if failed.error in (Error.UNAVAILABLE, Error.REFUSED) and self._try_next(call):
                 return
             passing = failed.message == STOPPING or failed.starting
             if failed.starting and not call.pinned:
@@ -455,10 +536,9 @@ class Session:
                 self._paused.back_off(call, self.now, self._rng)
                 return
         elsewhere = retries.may_succeed_elsewhere(call.ask, failed, call.deadline - self.now)
-        if elsewhere and self._try_next(call, maybe_applied=True):
+        if elsewhere and self._try_next(call):
             return
-        judged = call.judged_all and retries.judges_every_attempt(call.ask, failed)
-        if retries.may_have_been_applied(call.ask) and not judged:
+        if call.maybe_applied:
             failed = msgspec.structs.replace(failed, maybe_applied=True)
         self._end(call, error_of(failed))
 
@@ -479,9 +559,9 @@ class Session:
             elif isinstance(message, Welcome) and ours:
                 self._learn(message)
             why = f"{who} answers in the place of {self._named(address)}"
-            unsent = [call.ask.rid for call in self._undated_at(address)]
+            unsent = [call.ask.rid for call in self._awaiting_welcome(address)]
             for rid in (message.rid, *unsent):
-                call = self._forget_attempt(rid)
+                call = self._pending.get(rid)
                 if call is not None:
                     call.lost = True
                     call.refused = Unavailable(why, "kvctl check" if ours else FOUNDED_ANEW)
@@ -507,13 +587,11 @@ class Session:
         self._clocks.forget(address)
         self._send_elsewhere(address)
         never = {getattr(message, "rid", 0) for message in (*unsent, *self._out.pop(address, ()))}
-        never.update(self._undated)
-        for call in self._earlier.values():
+        for call in list(self._earlier.values()):
             if call.rival is not None and call.rival.address == address:
-                call.rival = None
+                self._advance(call, AttemptEvent.RIVAL_UNKNOWN)
         for rid, call in list(self._pending.items()):
-            if call.address == address:
-                self._forget_attempt(rid)
+            if call.address == address and rid in self._pending:
                 call.lost = True
                 if call.pinned and (others := self._routes.not_avoided(self.now)):
                     # The node may have moved, and nobody else will answer this request to say so.
@@ -521,7 +599,7 @@ class Session:
                 self._retry_or_end(
                     call,
                     f"the connection to {self._named(address)} broke",
-                    maybe_applied=used and rid not in never,
+                    maybe_applied=used and call.state in AT_NODE and rid not in never,
                 )
 
     def tick(self) -> None:
@@ -545,51 +623,52 @@ class Session:
             # It leaves only now, so its node has not been silent.
             if ask.rid in self._pending:
                 self._pending[ask.rid].sent_at = now
-        for rid, call in list(self._pending.items()):
+        for call in list(self._pending.values()):
+            if call.state is ENDED:
+                continue  # by the callback of another one
             if call.deadline + call.grace <= now:
-                self._forget_attempt(rid)
                 self._routes.silent(call.address, now)
                 self._end_unanswered(call, f"{self._named(call.address)} did not answer in time")
             elif now - call.sent_at > max(
                 PATIENCE_S_MIN, (call.deadline - call.sent_at) * config.PATIENCE
             ):
-                self._lose_patience(rid, call)
-        for address in dict.fromkeys(call.address for call in self._undated.values()):
-            self.ask_time(address)  # the question or its answer may be lost
+                self._lose_patience(call)
+            if call.state in AWAITING_WELCOME:
+                self.ask_time(call.address)  # the question or its answer may be lost
         if self._unnamed:
             self._unnamed = [call for call in self._unnamed if call.outcome is None]
 
-    def _lose_patience(self, rid: int, call: Call) -> None:
+    def _lose_patience(self, call: Call) -> None:
         """A node is silent, perhaps paused. Ask the next one where that is safe, while there is
         time.
         """
         call.sent_at = self.now
         ask = call.ask
-        sent = rid not in self._undated
+        sent = call.state in AT_NODE
         safe = isinstance(ask, Get | Put | Transact) and retries.may_repeat(ask, maybe_applied=sent)
         if call.pinned or not safe:
             return
         self._routes.silent(call.address, self.now)
         self._send_elsewhere(call.address)
-        self._ask_another(call, sent=sent)
+        self._ask_another(call)
 
     def _retry_or_end(self, call: Call, why: str, *, maybe_applied: bool) -> None:
         """A request got no answer from its node, and no other one will come from there."""
-        if call.rival is not None and not call.rival.refused:
-            self._return_to_rival(call, maybe_applied=maybe_applied, hedge_at=self.now)
+        self._close_attempt(call, maybe_applied=maybe_applied)
+        if call.state is SENT:
+            self._hedge_at(call, self.now)
             return
-        call.rival = None
-        repeated = retries.may_have_been_applied(call.ask)
+        unknown = maybe_applied or call.maybe_applied
         if self.now < call.deadline and retries.may_repeat(call.ask, maybe_applied=maybe_applied):
-            if self._try_next(call, maybe_applied=maybe_applied):
+            if self._try_next(call):
                 return
-            traceless = isinstance(call.ask, Get) or not (maybe_applied or repeated)
+            traceless = isinstance(call.ask, Get) or not unknown
             if traceless and call.refused is None and not call.pinned and self.ring is not None:
                 # Every node was tried. Nodes that restart are back in a moment, and there is time.
                 call.tried = ()
                 self._paused.back_off(call, self.now, self._rng)
                 return
-        if maybe_applied or repeated or self.ring is None:
+        if unknown or self.ring is None:
             self._end_unanswered(call, why)
         else:
             self._end(
@@ -611,7 +690,6 @@ class Session:
         calls = [*self._pending.values(), *(call for _, call in self._paused), *held]
         self._pending.clear()
         self._earlier.clear()
-        self._undated.clear()
         self._unnamed.clear()
         self._paused.clear()
         self._throttles.clear()
@@ -628,91 +706,72 @@ class Session:
         for rid, call in list(self._pending.items()):
             if call.hedge_at > now or rid not in self._pending:
                 continue
-            sent = rid not in self._undated
             delay_s = hedges.delays[type(call.ask)].ms / 1000
-            if not self._may_hedge(call, sent=sent):
+            if not self._may_hedge(call):
                 call.hedge_at = inf
             elif now < call.sent_at + delay_s:
                 call.hedge_at = call.sent_at + delay_s
-            elif hedges.grants(call, now):
-                self._ask_another(call, sent=sent)
+            elif self._next_nodes(call) and hedges.grants(call, now):
+                self._ask_another(call)
             else:
                 call.hedge_at = now + delay_s
         hedges.due_at = min([call.hedge_at for call in self._pending.values()], default=inf)
 
-    def _may_hedge(self, call: Call, *, sent: bool) -> bool:
-        others = [each for each in self._routes.open_to(call, self.now) if each != call.address]
-        if not others or call.rival or self.now >= call.deadline:
+    def _hedge_at(self, call: Call, when: float) -> None:
+        call.hedge_at = when
+        self.hedges.due_at = min(self.hedges.due_at, when)
+
+    def _may_hedge(self, call: Call) -> bool:
+        if call.state in WITH_RIVAL or self.now >= call.deadline:
             return False
-        return not sent or self.hedges.is_safe(call, others[0], met=self.knows_time(others[0]))
+        if call.state in AWAITING_WELCOME:
+            return True
+        others = self._next_nodes(call)
+        return bool(others) and self.hedges.is_safe(call, others[0], met=self.knows_time(others[0]))
 
-    def _ask_another(self, call: Call, *, sent: bool) -> None:
-        """Send a request to the next node, and go on listening for the present one."""
-        attempt = Attempt(call.ask, call.address)
-        if not self._try_next(call, maybe_applied=sent):
+    def _passed_over(self, call: Call) -> tuple[str, ...]:
+        """The nodes to which a late request does not go next."""
+        if call.state in AT_NODE:
+            return (call.address,)
+        return (call.address, *self._routes.mute)
+
+    def _next_nodes(self, call: Call) -> list[str]:
+        passed = self._passed_over(call)
+        return [each for each in self._routes.open_to(call, self.now) if each not in passed]
+
+    def _ask_another(self, call: Call) -> None:
+        """Send a request to the next node, if there is one, and go on listening for the present one."""
+        if not self._next_nodes(call):
             return
-        self._forget_attempt(attempt.ask.rid)
-        if sent:
-            call.rival = attempt
-            self._earlier[attempt.ask.rid] = call
-        else:
-            self._routes.overtaken(attempt.address, self.now)
-
-    def _earlier_failed(self, address: str, failed: Failed) -> None:
-        call = self._earlier.pop(failed.rid, None)
-        if call is not None and call.rival is not None and call.rival.ask.rid == failed.rid:
-            traceless = self.hedges.left_no_trace(address, failed)
-            call.rival = call.rival._replace(refused=True) if traceless else None
-
-    def _hedge_failed(self, address: str, call: Call, failed: Failed) -> None:
-        rival = call.rival
-        assert rival is not None
-        traceless = self.hedges.left_no_trace(address, failed)
-        verdict = failed.error in VERDICTS
-        if verdict and not rival.refused:
-            self._routes.overtaken(rival.address, self.now)
-        if not rival.refused and not (verdict and not failed.maybe_applied):
-            hedge_at = inf if verdict or failed.error == Error.OVERLOADED else self.now
-            return self._return_to_rival(call, maybe_applied=not traceless, hedge_at=hedge_at)
-        if rival.refused and traceless and not retries.may_have_been_applied(rival.ask):
-            call.ask = rival.ask
-            failed = msgspec.structs.replace(failed, maybe_applied=False)
-        call.rival = None
-        return self._retry_or_fail(address, call, failed)
-
-    def _return_to_rival(self, call: Call, *, maybe_applied: bool, hedge_at: float) -> None:
-        """The later of two attempts is over: wait for the earlier one, as if it were the only one."""
-        assert call.rival is not None
-        call.tried = (*call.tried, call.address)
-        call.ask, call.address, _ = call.rival
-        call.rival = None
-        if maybe_applied and type(call.ask) is Put:
-            call.ask = msgspec.structs.replace(call.ask, retry=True)
-            call.judged_all = False
-        self._earlier.pop(call.ask.rid, None)
-        self._pending[call.ask.rid] = call
-        call.hedge_at = hedge_at
-        self.hedges.due_at = min(self.hedges.due_at, hedge_at)
+        sent = call.state in AT_NODE
+        late_node = call.address
+        tried = call.tried
+        call.tried = (*tried, *self._passed_over(call))
+        self._advance(call, AttemptEvent.LATE)
+        self._send_again(call)
+        if not sent:
+            self._routes.overtaken(late_node, self.now)
+            call.tried = tried  # that node has not seen the request, and may yet be needed
 
     # ---- trying again ----------------------------------------------------------------------
 
-    def _try_next(self, call: Call, *, maybe_applied: bool) -> bool:
+    def _try_next(self, call: Call) -> bool:
         """Send a request to the next node worth trying. False if there is none."""
         if call.pinned:
             return False
         call.tried = (*call.tried, call.address)
         if not self._routes.open_to(call, self.now):
             return False
-        if isinstance(call.ask, Put) and maybe_applied:
-            call.ask = msgspec.structs.replace(call.ask, retry=True)
         self._send_again(call)
         return True
 
     def _send_again(self, call: Call, *, released: bool = False) -> None:
         """Start a request once more, under a new id, unless an earlier attempt was answered."""
-        if call.outcome is not None:
+        if call.state is ENDED:
             return
         self.retried[len(call.tried) > 1] += bool(call.tried)
+        if type(call.ask) is Put:
+            call.ask = msgspec.structs.replace(call.ask, retry=call.maybe_applied)
         if self.now < self._clocks.date.expires_at:
             naming.correct_name(call, self.now, self._clocks.wall_ms(self.now))
             naming.renumber(call, self._clocks.wall_ms(self.now))
@@ -754,7 +813,7 @@ class Session:
             if has_room:
                 self._send_again(call, released=True)
                 continue
-            repeated = retries.may_have_been_applied(call.ask)
+            repeated = call.maybe_applied
             why = f"{self._named(address)} has more requests than it can answer in time"
             kind = Indeterminate if repeated else Overloaded
             self._end(call, kind(why, "kvctl status", maybe_applied=repeated))

@@ -51,6 +51,8 @@ LATE_FOR_STRONG = "the key has mode strong, and another attempt may have been ma
 """The message of the refusal after which a sender that still waits sends its write `to_register`."""
 HEDGING_PROTOCOL = 5
 """The member protocol that knows hedged writes, second rounds, announced stops and the quorum `local`."""
+FENCING_PROTOCOL = 6
+"""The member protocol whose proposers obey fences (docs/internals/conditions.md)."""
 
 # ---- client -> node ------------------------------------------------------------------------
 
@@ -554,6 +556,8 @@ class Failed(Wire, frozen=True, tag=23):
     story: Story | None = None
     starting: bool = False
     """Whether the node has just restarted, and still waits for its peers."""
+    final: bool = False
+    """For a conflict: whether no attempt at this write has changed the register, and none can."""
 
 
 class Row(Struct, frozen=True, array_like=True, gc=False):
@@ -774,6 +778,12 @@ def safe_to_retry(ask: Get | Put) -> bool:
     written since the first (docs/internals/requests.md "Retries").
     """
     return isinstance(ask, Get) or ask.author != 0
+
+
+def can_be_fenced(put: Put) -> bool:
+    """Whether a write has a name and a condition, and none of its attempts is made outside the register."""
+    only_strong = put.mode == STRONG and not (put.follow or put.force)
+    return only_strong and bool(put.author and put.condition)
 
 
 def second_round(put: Put, unreplaced: bytes) -> Put:

@@ -27,6 +27,8 @@ class ConditionFailed(Struct, frozen=True, gc=False):
     reason: str
     final: bool
     """Whether the condition can never hold again, so that it stops every attempt at this write."""
+    fenced: bool = False
+    """Whether the proposal has a fence, which stops them, too."""
 
 
 class Blocked(Struct, frozen=True, gc=False):

@@ -3,10 +3,11 @@
 Promises: a client is told only what rests on a chosen value: whatever was looked at is carried on.
 Never: sends anything.
 
+    fenced              carry the value on, and refuse               `writeids.py`
     made already        carry the value on, and answer as then       `choice.py`
     an eventual key     carry it on, and follow that mode            `state/modes.py`
     locked              carry it on, and wait                        `intents.py`
-    condition fails     carry it on, and refuse                      `rules.py`
+    condition fails     carry it on, fence a retry, and refuse       `rules.py`
     made in eventual    the outcome is unknown                       `state/modes.py`
     late, and no mode   refuse, so that its sender names the mode
     changes nothing     carry it on, and answer
@@ -16,7 +17,7 @@ Never: sends anything.
 from __future__ import annotations
 
 from msgspec import Struct
-from msgspec.structs import force_setattr
+from msgspec.structs import force_setattr, replace
 
 from kvnode.core.registers import writeids
 from kvnode.core.registers.choice import Choice, choose
@@ -30,7 +31,12 @@ from kvnode.core.registers.outcomes import (
     Redirected,
 )
 from kvnode.core.registers.round import Round
-from kvnode.core.registers.rules import names_one_version, strong_condition_problem, young
+from kvnode.core.registers.rules import (
+    CONFLICTS,
+    names_one_version,
+    strong_condition_problem,
+    young,
+)
 from kvnode.core.registers.safety import assert_decided_once
 from kvnode.core.state.floors import reaped_until
 from kvnode.core.state.local import Local
@@ -38,7 +44,7 @@ from kvnode.core.state.modes import is_eventual, was_made_in_eventual
 from kvnode.protocol.messages import Error, Put
 from kvnode.protocol.redis.kinds import COLLECTIONS
 from kvnode.protocol.redis.pages import plain_bytes_max
-from kvnode.protocol.requests import LATE_FOR_STRONG
+from kvnode.protocol.requests import FENCING_PROTOCOL, LATE_FOR_STRONG, can_be_fenced
 from kvnode.protocol.transactions import ENDINGS, INTENT_WRITES
 from kvnode.protocol.types import Record
 
@@ -57,6 +63,9 @@ def proposal_for(local: Local, one: Round, current: Record) -> Record | Refusal:
     assert isinstance(ask, Put)
     one.outcome = NO_VERSION
     writes = writeids.listed(current)
+    if ask.condition and writeids.has(writes, writeids.fence_of(ask.author, ask.number)):
+        one.outcome = ConditionFailed(CONFLICTS[ask.condition], final=False, fenced=True)
+        return current
     if ask.author or one.proposals:
         reaped = 0
         if ask.retry and not current:
@@ -74,8 +83,7 @@ def proposal_for(local: Local, one: Round, current: Record) -> Record | Refusal:
         one.outcome = Blocked(current[0].intent)
         return current
     if ask.condition and (problem := strong_condition_problem(ask, current)):
-        one.outcome = ConditionFailed(problem, final=bool(current) and names_one_version(ask))
-        return current or Refusal(Error.CONFLICT, problem)
+        return _conflict(local, one, ask, current, problem)
     if ask.author and ask.follow:
         if local.outbox.any_records and was_made_in_eventual(local, ask):
             text = "another attempt may have made this write before the key became strong"
@@ -83,6 +91,20 @@ def proposal_for(local: Local, one: Round, current: Record) -> Record | Refusal:
         if ask.hedge_at and _may_be_made_in_eventual(local, ask):
             return Refusal(Error.REFUSED, LATE_FOR_STRONG)
     return _next(local, one, ask, current, writes)
+
+
+def _conflict(
+    local: Local, one: Round, ask: Put, current: Record, problem: str
+) -> Record | Refusal:
+    """The proposal for a write that was not made, and whose condition fails."""
+    final = bool(current) and names_one_version(ask)
+    fenced = ask.retry and can_be_fenced(ask) and local.protocol >= FENCING_PROTOCOL
+    one.outcome = ConditionFailed(problem, final=final, fenced=fenced)
+    if not fenced:
+        return current or Refusal(Error.CONFLICT, problem)
+    fence = writeids.fence_of(ask.author, ask.number)
+    writes = writeids.with_fence(writeids.listed(current), fence, local.cluster_wall)
+    return (replace(current[0] if current else MISSING, writes=writes),)
 
 
 def _may_be_made_in_eventual(local: Local, ask: Put) -> bool:

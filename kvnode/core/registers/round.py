@@ -228,7 +228,10 @@ class Round(Struct, gc=False):
         if self.maybe_applied:
             error = Error.INDETERMINATE
         unsure = error == Error.INDETERMINATE and isinstance(self.ask, Put)
-        final = error == Error.CONFLICT and self.outcome == ConditionFailed(text, final=True)
+        final = fenced = False
+        if error == Error.CONFLICT and isinstance(self.outcome, ConditionFailed):
+            final = self.outcome.final
+            fenced = self.outcome.fenced
         return Failed(
             rid=self.ask.rid,
             epoch=local.routes.epoch,
@@ -239,6 +242,7 @@ class Round(Struct, gc=False):
             acked=len(self.poll.agreed) if self.phase == ACCEPT else 0,
             need=self.poll.need,
             story=self.story(local),
+            final=fenced,
         )
 
     def story(self, local: Local) -> Story | None:

@@ -13,6 +13,11 @@ from kvnode.protocol.messages import Condition, Get, Put
 from kvnode.protocol.redis.databases import context_key
 from kvnode.protocol.types import DEFAULT, MAJORITY, Record, WallMillis, time_to_wall
 
+CONFLICTS = {
+    Condition.ABSENT: "the key exists",
+    Condition.MATCH: "the key has changed since that context",
+}
+
 
 def young(ask: Put, steady: int) -> bool:
     """Whether this is surely a first attempt, sent just now by a client that asked nobody else.
@@ -65,12 +70,12 @@ def strong_problem(ask: Get | Put, limit: int) -> str:
 def strong_condition_problem(ask: Put, current: Record) -> str:
     """Why a conditional put must not change a register with this value; empty if it may."""
     if ask.condition == Condition.ABSENT and any(v.value is not None for v in current):
-        return "the key exists"
+        return CONFLICTS[Condition.ABSENT]
     if ask.condition == Condition.MATCH:
         seen = decode_context(context_key(ask.key), ask.context)
         there = [version for version in current if version.time]  # a lock alone is no change
         if not all(seen.get(v.actor) == v.time for v in there) or (seen and not there):
-            return "the key has changed since that context"
+            return CONFLICTS[Condition.MATCH]
     return ""
 
 

@@ -11,6 +11,8 @@ a clock for that. Time only decides how early an entry is dropped.
 
 A node has one write of a key under way, so its new entry replaces its old one. That entry also tells
 which of several proposals was chosen, and thereby what the function answered.
+
+A *fence* is an entry which says that a named write must not be made (docs/internals/conditions.md).
 """
 
 from __future__ import annotations
@@ -31,6 +33,11 @@ _MIX = 0x9E3779B97F4A7C15
 def of_name(author: Actor, number: Time) -> bytes:
     """The entry of a write that its client has named."""
     return _pack((author + number * _MIX) % (1 << 64), number)
+
+
+def fence_of(author: Actor, number: Time) -> bytes:
+    """The entry that forbids this write. No client's name gives its id, for each has `AUTHOR_BIT`."""
+    return of_name(author ^ AUTHOR_BIT, number)
 
 
 def of_ballot(ballot: Ballot) -> bytes:
@@ -83,3 +90,10 @@ def with_entry(writes: bytes, entry: bytes, wall: WallMillis) -> bytes:
             break
         mark, start, count = max(mark, number), start + ENTRY, count - 1
     return mark + writes[start:]
+
+
+def with_fence(writes: bytes, fence: bytes, wall: WallMillis) -> bytes:
+    """The list with a fence. Its last entry stays the last, because that one has made the value."""
+    if len(writes) == WORD:
+        return writes + fence
+    return with_entry(writes[:-ENTRY] + fence, writes[-ENTRY:], wall)

@@ -28,9 +28,11 @@ from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Written, safe
 from kvnode.protocol.ranking import HedgeDelay
 from kvnode.protocol.requests import (
     AFTER_DEADLINE,
+    FENCING_PROTOCOL,
     HEDGING_PROTOCOL,
     LATE_FOR_STRONG,
     STOPPING,
+    can_be_fenced,
     no_local_owner,
     second_round,
     to_register,
@@ -231,6 +233,8 @@ class Forwarder:
         if type(reply) is Failed:
             if reply.message == LATE_FOR_STRONG and type(request.ask) is Put:
                 return self._on_strong_key(request, request.ask, sender, reply)
+            if reply.final and type(request.ask) is Put and can_be_fenced(request.ask):
+                return self._on_final_conflict(request, request.ask, reply)
             return self._on_failure(request, reply)
         peers.hedges.answers += 1
         if request.attempts:
@@ -257,6 +261,13 @@ class Forwarder:
         request.ask = to_register(put, maybe_applied=maybe_applied)
         request.tried = ()
         return self._attempt(request, owner)
+
+    def _on_final_conflict(self, request: Forwarded, put: Put, failed: Failed) -> None:
+        """No attempt at a write can succeed, so none is waited for."""
+        if request.attempts:
+            self._on_race_won(request, failed.rid)
+        failed = replace(failed, rid=put.rid, maybe_applied=failed.maybe_applied and put.retry)
+        self._local.outbox.send(request.client, failed)
 
     def _on_race_won(self, request: Forwarded, winner: int) -> None:
         local = self._local
@@ -388,7 +399,7 @@ class Forwarder:
                 self._go_on(request)
         elif silent:
             self._attempt(request, owner)
-        elif len(request.attempts) == 1 and (type(ask) is Get or _is_plain(ask)):
+        elif len(request.attempts) == 1 and (type(ask) is Get or _is_plain(ask, local.protocol)):
             again, request.wanted_hedge = request.wanted_hedge, True
             if local.may_hedge(1, again=again):
                 self._attempt(request, owner)
@@ -417,6 +428,8 @@ class Forwarder:
         return AT_ONCE if self._pending else NO_TIMER
 
 
-def _is_plain(ask: Get | Put) -> bool:
+def _is_plain(ask: Get | Put, protocol: int) -> bool:
     """Whether a second attempt at a write tells as much as the first."""
-    return type(ask) is Put and not ask.function and not ask.condition
+    if type(ask) is not Put or ask.function:
+        return False
+    return not ask.condition or (can_be_fenced(ask) and protocol >= FENCING_PROTOCOL)

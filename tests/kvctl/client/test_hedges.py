@@ -103,6 +103,40 @@ def test_a_conflict_beside_a_lost_attempt_may_have_been_applied(s, lost):
     assert call.outcome.applied == "maybe"
 
 
+def test_a_hedge_at_a_paused_node_is_ruled_out_by_a_third_attempt(s):
+    call, first, _ = hedged(s, lock(s))
+    s.receive(FIRST, conflict(first))
+    s.time += 0.25
+    s.hedge()
+    address, third = sent(s)
+    s.receive(address, [replace(conflict(third)[0], final=True)])
+    assert isinstance(call.outcome, Conflict) and call.outcome.applied == "no"
+
+
+def test_a_probed_write_returns_to_a_slow_node_if_no_other_answers(s):
+    s.time += 1
+    start(s, replace(put(s), condition=Condition.ABSENT))
+    (probe,) = s.take()[FIRST]
+    for other in (SECOND, THIRD):
+        hedge(s)
+        assert [type(request) for request in s.take()[other]] == [Hello]
+    s.receive(FIRST, [welcome(rid=probe.rid)])
+    hedge(s)
+    address, request = sent(s)
+    assert (address, request.retry) == (FIRST, False)
+
+
+@pytest.mark.parametrize(("idle_s", "probed"), [(0, False), (0.01, True)])
+def test_a_write_that_follows_its_read_at_once_is_not_probed(s, idle_s, probed):
+    s.time += 1
+    start(s, get(s))
+    s.receive(FIRST, [Got(sent(s)[1].rid, 1, b"")])
+    s.time += idle_s
+    start(s, replace(put(s), condition=Condition.MATCH))
+    (request,) = s.take()[FIRST]
+    assert isinstance(request, Hello) == probed
+
+
 def test_a_refused_hedge_goes_on_to_the_third_owner(s):
     _, _, second = hedged(s, get(s))
     s.receive(SECOND, [Failed(second.rid, 1, Error.REFUSED, "no")])

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from msgspec.structs import replace
-
 from kvctl.client.call import BACKOFF_S
 from kvctl.client.errors import Indeterminate, Overloaded, Refused, error_of
 from kvctl.client.session import BURST, Call, Session
@@ -126,7 +124,7 @@ def test_what_waited_for_an_overloaded_node_until_its_deadline_was_not_applied()
     """It says so, unless a try before may have been."""
     s = session()
     plain, repeated = start(s, put(s), 0.1), start(s, put(s), 0.1)
-    repeated.ask = replace(repeated.ask, retry=True)
+    repeated.in_doubt = True
     address = owners(b"k")[0]
     refuse(s, address)
     s.tick(s.now + 0.2)
