@@ -80,12 +80,13 @@ class Build(NamedTuple):
 TODAY = Build(__version__, ROOT)
 
 
-COMMITS = {"0.3.0": "397f16b2", "0.4.0": "1db3384e"}
+COMMITS = {"0.3.0": "397f16b2", "0.4.0": "1db3384e", "0.5.0": "4dc9b5db"}
+LAST_RELEASE = list(COMMITS)[-1]
 
 
 def released(directory: Path, version: str) -> Build | None:
     """An earlier release, from the history of this checkout; None if that lacks it."""
-    command = ["git", "-C", ROOT, "archive", COMMITS[version], "kvnode"]
+    command = ["git", "-C", ROOT, "archive", COMMITS[version], "kvnode", "kvctl"]
     packed = (
         subprocess.run(command, capture_output=True, check=False) if shutil.which("git") else None
     )

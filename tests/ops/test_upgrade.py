@@ -132,7 +132,9 @@ def total(reports: list[NodeReport], counter: str) -> int:
     return sum(report.counters.get(counter, 0) for report in reports)
 
 
-@pytest.mark.parametrize(("version", "protocol", "data_format"), [("0.3.0", 3, 4), ("0.4.0", 4, 5)])
+@pytest.mark.parametrize(
+    ("version", "protocol", "data_format"), [("0.3.0", 3, 4), ("0.4.0", 4, 5), ("0.5.0", 5, 6)]
+)
 def test_an_earlier_release_is_upgraded_node_by_node_under_load(
     tmp_path: Path, kvctl: Kvctl, version, protocol, data_format
 ) -> None:
