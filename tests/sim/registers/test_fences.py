@@ -16,9 +16,9 @@ from tests.harness.sim.registers import get, put
 UNNAMED = Name(TO_BE_NAMED, 0)
 
 
-def held(nodes=3):
+def held(**options):
     """A world in which Ann holds the lock `k`."""
-    world = World(seed=1, nodes=nodes)
+    world = World(seed=1, **options)
     world.run(1_000)
     assert world.wait(put(world, "ann")).written
     return world
@@ -134,7 +134,7 @@ def test_no_conflict_is_final_while_a_member_would_ignore_the_fence():
 
 
 def test_a_cache_refuses_an_attempt_that_may_have_outlived_its_fence():
-    world = held()
+    world = held(settings=config.Settings())
     attempt = attempts(world)
     world.wait(put(world, None))
     world.run(config.CACHE_GRACE_MS + config.BALLOTS_DEAD_MS)

@@ -145,7 +145,9 @@ def test_a_second_attempt_is_a_sure_conflict_only_if_its_condition_cannot_hold_a
     write = partial(world.put, "k", via="n1", mode="strong")
     replaced = world.wait(write("first"))
     world.wait(write("second"))
-    again = partial(write, "ann", name=world.name("k", "ann"), retry=True)
+
+    def again(**condition) -> Call:
+        return write("ann", name=world.name("k", "ann"), retry=True, **condition)
 
     assert not world.wait(again(condition=Condition.MATCH, context=replaced)).failed.maybe_applied
     assert world.wait(again(condition=Condition.ABSENT)).failed.maybe_applied
