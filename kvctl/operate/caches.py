@@ -18,7 +18,7 @@ from kvnode.protocol.requests import ClusterReport
 
 def declaring_risks(client: Client, cluster: ClusterReport, db: int) -> list[str]:
     """What may be lost if a database becomes a cache. Raises `KvError`."""
-    if db in caches_of(cluster) or not list(client.database(db).scan(limit=1)):
+    if db in caches_of(cluster) or not list(client.database(db).scan(limit=1, thorough=True)):
         return []
     return [f"database {db} holds keys, which may be evicted from now on"]
 

@@ -65,6 +65,10 @@ def scan(
     table: Annotated[
         str | None, typer.Option(metavar="NAME", help="List the items of a DynamoDB table.")
     ] = None,
+    thorough: Annotated[
+        bool,
+        typer.Option("--thorough", help="Wait for slow nodes, which may have writes with -w 1."),
+    ] = False,
 ) -> None:
     """List keys and values in byte order.
 
@@ -78,7 +82,7 @@ def scan(
         raise Usage("--after cannot be used with --table: items are not in the order of their keys")
     start_of_keys = ctl.prefix(prefix)
     if match is None and table is None:
-        items = ctl.client().scan(start_of_keys, most, after=key_bytes(after))
+        items = ctl.client().scan(start_of_keys, most, after=key_bytes(after), thorough=thorough)
     else:
         from kvctl.client import requests
         from kvctl.operate.browse import KeySearch
@@ -94,17 +98,18 @@ def scan(
         if len(found) > ON_A_TERMINAL and (match or table):
             ctl.note("more: add --limit N, or pipe the output")
         elif len(found) > ON_A_TERMINAL:
-            tell_more(ctl, prefix, found[ON_A_TERMINAL - 1])
+            tell_more(ctl, prefix, found[ON_A_TERMINAL - 1], thorough=thorough)
         return None
     return show_items(ctl, items, keys_only=keys_only)
 
 
-def tell_more(ctl: Ctl, prefix: str, last: Item) -> None:
+def tell_more(ctl: Ctl, prefix: str, last: Item, *, thorough: bool) -> None:
     """Say how to see the keys after the last one that was listed."""
+    flag = " --thorough" if thorough else ""
     if prefix:
-        again = suggest("kvctl scan {} --after {}", key_bytes(prefix), last.key)
+        again = suggest("kvctl scan {} --after {}" + flag, key_bytes(prefix), last.key)
     else:
-        again = suggest("kvctl scan --after {}", last.key)
+        again = suggest("kvctl scan --after {}" + flag, last.key)
     ctl.note(f"more: {again}, or --limit N")
 
 

@@ -84,7 +84,7 @@ def export(
         ctl.note("the tables of DynamoDB clients are left out: kvctl backup create holds them")
     if file is None and ctl.form_given in ("table", "wide", "tsv", "csv", "name"):
         for other in sources[1:]:
-            if any(other.scan(start_of_keys, 1)):
+            if any(other.scan(start_of_keys, 1, thorough=True)):
                 ctl.note(f"database {other.db} is left out: a table shows one, as --db says")
         del sources[1:]
 

@@ -1,0 +1,11 @@
+"""`kvctl scan` beside a slow node."""
+
+from kvctl.testing import cluster
+
+
+def test_a_thorough_scan_lists_a_write_that_only_a_slow_node_has(kvctl):
+    with cluster() as running:
+        running.delay("n3", 2.0)
+        running.client(timeout=30).put("recent", b"x", w=1, via="n3")
+        options = "--connect", running.endpoints, "--timeout", "30s", "-o", "json"
+        assert kvctl("scan", "--thorough", "--count", *options).json["count"] == 1
