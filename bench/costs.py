@@ -32,7 +32,7 @@ PARTS = {
     "coordinator": ("core/requests/", "core/registers/"),
     "memtable, hash tree, log row": ("shell/disk/", "shell/sqlite/"),
     "background": ("core/healing/", "core/liveness/", "core/topology/", "core/operations/"),
-    "loop, gate, dispatch": ("core/node", "core/reception", "core/judge", "shell/loop"),
+    "loop, gate, dispatch": ("core/node", "core/reception", "core/admission/judge", "shell/loop"),
 }
 """A sample belongs to the part of its innermost frame that has one."""
 PYTHON, KERNEL, ZEROMQ, DISK = "", "system calls of the loop", "ZeroMQ's thread", "commit and flush"

@@ -173,7 +173,7 @@ def test_in_core_no_wing_knows_another_one() -> None:
     """
     wrong = []
     for path in CORE:
-        if Path(path).parent.name == "core":
+        if Path(path).parent.name in ("core", "admission"):
             continue
         folder = Path(path).parts[Path(path).parts.index("core") + 1]
         assert folder in WINGS or folder in BELOW, (

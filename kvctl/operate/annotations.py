@@ -20,8 +20,11 @@ REPLY_S = 5.0
 
 def annotate(
     client: Client, cluster: ClusterReport, values: Mapping[str, int], *, on_all: bool = False
-) -> None:
-    """Set annotations, or remove them with the value 0. on_all: a majority is not enough. Raises `KvError`."""
+) -> bool:
+    """Set annotations, or remove them with the value 0. Returns whether every member has them.
+
+    on_all: a majority is not enough. Raises `KvError`.
+    """
     if not supports_annotations(cluster):
         raise Refused("this needs version 0.5.0 on every member", "finish the upgrade")
     reports = reports_of(cluster)
@@ -32,6 +35,7 @@ def annotate(
     members = [report.id for report in reports]
     replies = client.admin.ask_each(lambda rid, _: Annotate(rid, entries), members, REPLY_S)
     _require_members(cluster, obeyed(replies), on_all=on_all)
+    return len(obeyed(replies).done) == len(cluster.ring.members)
 
 
 def _require_members(cluster: ClusterReport, result: Obeyed, *, on_all: bool = False) -> None:

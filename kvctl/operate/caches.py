@@ -5,12 +5,15 @@ Promises: a removal succeeds only once every member has stored it. Never: delete
 
 from __future__ import annotations
 
+import time
+
 from kvctl.client.blocking import Client
 from kvctl.client.errors import Invalid, Refused
 from kvctl.facts.annotations import entries_of
 from kvctl.facts.caches import caches_of
 from kvctl.facts.health import reports_of
 from kvctl.operate.annotations import annotate
+from kvnode import config
 from kvnode.protocol.annotations import ANNOTATIONS_PROTOCOL
 from kvnode.protocol.caches import MEMCACHED_DATABASE, budget_name, memcached_database_in
 from kvnode.protocol.requests import ClusterReport
@@ -34,7 +37,9 @@ def declare_cache(
         values[MEMCACHED_DATABASE] = db
     elif memcached is not None:
         values |= _without_memcached(cluster, db)
-    annotate(client, cluster, values)
+    if not annotate(client, cluster, values):
+        # A member that has not answered may rely on the old declarations for so long.
+        time.sleep(config.DECLARATIONS_LEASE_MS / 1000)
 
 
 def remove_cache(client: Client, cluster: ClusterReport, db: int) -> None:

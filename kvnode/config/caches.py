@@ -30,5 +30,11 @@ CACHE_SCAN_ROWS = 256
 CACHE_REVISIT_MS = 5_000
 """A tombstone that has outlasted its grace is offered to the reaper this often."""
 
-CACHE_CONFIRM_MS = 200
-"""After a boot a node asks a member for its declarations this often, and evicts once one has answered."""
+DECLARATIONS_LEASE_MS = 1_000
+"""For how long a node relies on the declarations that a majority has told it, from when it asked."""
+
+DECLARATIONS_RETRY_MS = 100
+"""How soon it asks again while a client waits for them."""
+
+UNDECLARED_REQUESTS_MAX, UNDECLARED_MS_MAX = 1_024, 500
+"""How many requests wait at a new disk for its first declarations, and how long. Others are refused."""

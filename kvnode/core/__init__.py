@@ -7,17 +7,12 @@ the node answers. So the same code runs on real machines and in the simulator (`
     node.py        the door: `begin`, `receive` once a message, `end`. Start reading here
     driver.py      runs one turn after another, on real and on simulated disks and wires
     mechanisms.py  the register of mechanisms: their timers, lost peers and invariants
-    judge.py       drops messages that cannot be true, before any mechanism sees them
-    databases.py   gives the requests of clients their stored keys
+    admission/     the checks that a request passes before any mechanism acts on it
     reception.py   hands each get and put to the mechanism that serves it
     keyspace.py    what becomes of a request whose mode is not that of its key
-    diskfull.py    which writes are refused because disks are full
-    cachewrites.py  which writes a cache refuses
     losses.py      what follows when the store reports that it has lost rows
     shaping.py     wires the mechanisms of `topology`
     rerouting.py   what happens to requests under way when the owners of a key change
-    starting.py    which failures of a node that has just started will pass
-    stopping.py    which requests a node refuses once it was told to stop
 
 The mechanisms stand in wings. No wing imports another one. What it needs of another is handed
 to it, as a function or a port (`state/ports.py`), in `node.py` or in the wing's `wiring.py`.
@@ -27,7 +22,7 @@ to it, as a function or a port (`state/ports.py`), in `node.py` or in the wing's
     transactions   commands on several registers at one moment
     ranges         pages of registers in the order of their keys, for protocols
     notifications  pub/sub, blocking pops and watches
-    caches         eviction from cache databases
+    caches         the declarations of cache databases, and eviction from them
     healing        hinted handoff, anti-entropy, scrubbing, reaping of tombstones
     liveness       who is up, and whether this disk is still what others remember of it
     topology       which ring comes next, and how partitions move to their new owners

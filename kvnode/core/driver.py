@@ -21,9 +21,9 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Protocol
 
+from kvnode.core.admission.stopping import Stopping
 from kvnode.core.node import Node
 from kvnode.core.state.outbox import Sends, Turn
-from kvnode.core.stopping import Stopping
 from kvnode.core.values.store import Aside
 from kvnode.core.values.versions import Held
 from kvnode.protocol.messages import Failed, Got, Message, Written
@@ -88,7 +88,7 @@ class Driver:
 
         door_prefix: what the names of the clients of protocol ports begin with.
         """
-        self.node.stopping = Stopping(self.node.local, door_prefix)
+        self.node.admission.stopping = Stopping(self.node.local, door_prefix)
         self.node.membership.announce_stop()
         self._submitted_at_stop = self._submitted
 
@@ -107,8 +107,8 @@ class Driver:
         Votes that wait for a commit do not count: in a busy cluster there are always some.
         """
         node = self.node
-        assert node.stopping is not None
-        if node.busy or node.ready or node.stopping.owes_votes:
+        assert node.admission.stopping is not None
+        if node.busy or node.ready or node.admission.stopping.owes_votes:
             return False
         if self._outbox.durable < self._submitted_at_stop:
             return False

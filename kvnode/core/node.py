@@ -20,15 +20,17 @@ from typing import Any
 import msgspec
 
 from kvnode import config
+from kvnode.core.admission.databases import ABOUT_KEYS, with_stored_keys
+from kvnode.core.admission.judge import Judge
+from kvnode.core.admission.starting import Starting
+from kvnode.core.caches.declarations import Declarations
 from kvnode.core.caches.evictor import Evictor
-from kvnode.core.databases import ABOUT_KEYS, with_stored_keys
 from kvnode.core.healing.differing import Differing
 from kvnode.core.healing.hints import Hints
 from kvnode.core.healing.wiring import Healing
-from kvnode.core.judge import Judge
 from kvnode.core.liveness.membership import Membership
 from kvnode.core.liveness.recovery import WHOLE, Recovery
-from kvnode.core.liveness.tenures import Tenures
+from kvnode.core.liveness.tenures import HISTORY, Tenures
 from kvnode.core.losses import Losses
 from kvnode.core.mechanisms import Mechanisms
 from kvnode.core.notifications.wiring import Notifications
@@ -42,14 +44,12 @@ from kvnode.core.registers.wiring import Registering
 from kvnode.core.requests.wiring import Requesting
 from kvnode.core.rerouting import Rerouting
 from kvnode.core.shaping import Shaping
-from kvnode.core.starting import Starting
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.dispatch import Handler, from_client, from_node, table
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Turn
 from kvnode.core.state.routes import Routes
-from kvnode.core.stopping import Stopping
 from kvnode.core.tasks.api import MakeService
 from kvnode.core.topology.addresses import displaced
 from kvnode.core.topology.gate import GATED, OF_STRANGERS
@@ -95,8 +95,6 @@ class Node:
         """
         self._local = local
         self._on_bug = on_bug
-        self.stopping: Stopping | None = None
-        """Set by the driver once this node is to stop."""
         self.next_tick: Millis = 0.0
         """No timer is served before this."""
         self._next_slow: Millis = 0.0
@@ -121,6 +119,12 @@ class Node:
         self._evictor = Evictor(local, tasks, self._registering.reaper.revisit)
         self._wire_healing()
         self._wire_topology(ballots, as_member, keys=lambda: vitals().live_rows)
+        self._declarations = Declarations(
+            local,
+            self.shaping.annotations.merge,
+            self._on_declared,
+            new_disk=not (founded or local.store.fact(WHOLE) or local.store.fact(HISTORY)),
+        )
         self._wire_operations(vitals, breakable)
         self._starting = Starting(local, self.membership.votes)
         self._mechanisms = self._register()
@@ -136,7 +140,7 @@ class Node:
         """All mechanisms, in the order of their ticks."""
         local, registering = self._local, self._registering
         every = Mechanisms()
-        every.add(local.peers, self._admission, self._glances, self._reader, quick=True)
+        every.add(local.peers, self.admission.overload, self._glances, self._reader, quick=True)
         every.add(self._writer, self._forwarder, local.members, self._proposer, quick=True)
         every.add(local, local.activity, self._reception.transactions, self.snapshots)
         every.add(self._notifications, self.membership, self._tenures, self._recovery)
@@ -147,6 +151,7 @@ class Node:
         every.add(
             self._reception, self._proposer.remote, self._starting, self._tasks, *self.services
         )
+        every.add(self._declarations, self.admission.held)
         return every
 
     def _wire_requests(self) -> None:
@@ -216,7 +221,7 @@ class Node:
         self._reception: Reception = Reception(
             self._local, self._requesting, self._registering, self._notifications.publisher
         )
-        self._admission, self._glances = self._reception.admission, self._reception.glances
+        self.admission, self._glances = self._reception.admission, self._reception.glances
         self.scripts = self._reception.transactions.scripts
         self._whole_values = self._reception.transactions.whole_values
 
@@ -312,6 +317,7 @@ class Node:
             from_client(m.ListFaults, self.fault_desk.on_order),
             *self.shaping.rows_for_clients(),
             *self._backup_rows,
+            *self._declarations.rows_for_clients(),
             *self._notifications.rows_for_clients(),
             *(row for service in self.services for row in service.rows_for_clients()),
         )
@@ -355,6 +361,7 @@ class Node:
             from_node(m.HintKept, self._writer.on_hint_kept),
             from_node(m.ReadHint, self.hints.on_read_hint),
             from_node(m.Stale, self._rerouting.on_stale),
+            *self._declarations.rows_for_nodes(),
             *self._healing.rows(),
             *self.transfers.rows(),
             *self._registering.rows(),
@@ -424,7 +431,8 @@ class Node:
         # Every message comes through here. So all of one sender are one call.
         local, routes, stranger = self._local, None, True
         peer = sender if isinstance(sender, str) else None
-        if self.stopping is not None and not (messages := self.stopping.admit(sender, messages)):
+        unusual = self.admission.stopping is not None or not local.caches.learnt
+        if unusual and not (messages := self.admission.arrived(sender, messages)):
             return
         if peer is None:
             if sender[: len(DOOR_PREFIX)] != DOOR_PREFIX:
@@ -472,7 +480,7 @@ class Node:
         for ask in asks:
             self._local.requests.native[type(ask)] += 1
             if type(ask) in self._from_client:
-                self._admission.refuse(client, ask)
+                self.admission.overload.refuse(client, ask)
 
     def _heard(self, peer: NodeId, message: m.Message) -> None:
         """A message from a peer, while some peer is avoided: a heartbeat says less than an answer."""
@@ -620,6 +628,10 @@ class Node:
         self._notifications.on_ring(before)
         self._losses.on_ring()
 
+    def _on_declared(self) -> None:
+        for sender, request in self.admission.held.release():
+            self.receive(sender, (request,))
+
     def _on_faults(self) -> None:
         for service in self.services:
             service.on_faults()
@@ -642,6 +654,7 @@ class Node:
         self._registering.rejoin.on_lost()
         self.shaping.on_lost()
         self.hints.on_lost()
+        self._declarations.on_lost()
         self.snapshots.on_lost()
 
     def _on_store_lost(self, partitions: set[int] | None) -> None:
@@ -659,6 +672,7 @@ class Node:
         partitions.
         """
         self._tenures.waive(silent)
+        self._declarations.waive(silent)
         self.shaping.voter.waive(silent)
         return self._recovery.waive(silent) | self._healer.waive(silent) | self._losses.waive()
 

@@ -2,9 +2,7 @@
 
 Promises: a request goes to exactly one mechanism, which answers it. Never: answers one itself.
 
-    too much to do          `requests/admission.py` refuses it
-    no room on disk         `diskfull.py` says whether another owner gets it, or why it is refused
-    a key of a cache        an owner gets it, and `cachewrites.py` says whether it is refused
+    too much to do, no room `admission/checks.py`
     a key of other owners   `requests/forwarder.py`, but for most strong writes (`registers/remote.py`)
     most gets               `requests/glances.py`, which hands back what it cannot answer
     mode `strong`           `registers/intake.py`
@@ -19,22 +17,19 @@ from functools import partial
 from typing import Any
 
 from kvnode import config
-from kvnode.core.cachewrites import cache_refusal
-from kvnode.core.databases import are_stored_keys
-from kvnode.core.diskfull import disk_problem, has_other_owner
+from kvnode.core.admission.checks import Admission
+from kvnode.core.admission.databases import are_stored_keys
+from kvnode.core.admission.overload import Overload
 from kvnode.core.keyspace import Keyspace
-from kvnode.core.registers.round import refuse
 from kvnode.core.registers.wiring import Registering
-from kvnode.core.requests.admission import Admission
 from kvnode.core.requests.glances import Glances
 from kvnode.core.requests.wiring import Requesting
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Publishes
 from kvnode.core.tasks.scheduler import Tasks
 from kvnode.core.transactions.coordinator import Transactions
-from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Stale, Transact, Written
+from kvnode.protocol.messages import Failed, Get, Got, Put, Stale, Transact, Written
 from kvnode.protocol.redis.databases import TABLES_HEADER
-from kvnode.protocol.requests import in_strong
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.types import EVENTUAL, STRONG, Address, NodeId
 
@@ -83,11 +78,12 @@ class Reception:
             registering.proposer,
             self.glances,
         )
-        self.admission = Admission(local, self._writer, awaited)
+        self._overload = Overload(local, self._writer, awaited)
+        self.admission = Admission(local, self._overload, begin=self.on_put, forward=self._forward)
 
     def _take_gets(self, sender: Address, messages: Sequence[Any]) -> Sequence[Any]:
         gets = [message for message in messages if type(message) is Get]
-        crowded = self.admission.pressed or self.glances.load + len(gets) > config.PENDING_MAX
+        crowded = self._overload.pressed or self.glances.load + len(gets) > config.PENDING_MAX
         if crowded or not are_stored_keys(gets):
             return messages
         left = self.glances.takes(sender, gets)
@@ -101,10 +97,10 @@ class Reception:
         """A get of a client, or one that a member has forwarded."""
         if ask.forwarded and ask.key < TABLES_HEADER:  # a key of a table may be that of a job
             self._local.budget.forwarded += 1
-        if self.admission.pressed and glance and not self.admission.admits(sender, ask):
+        if self._overload.pressed and glance and self.admission.takes(sender, ask):
             return None
         if self.glances.load >= config.PENDING_MAX:
-            return self.admission.refuse(sender, ask)
+            return self._overload.refuse(sender, ask)
         routes, mode = self._local.routes, ask.mode
         partition = hash_slot(ask.key) >> routes.shift
         peers = (routes.peers if mode == EVENTUAL else routes.asked)[partition]
@@ -130,36 +126,28 @@ class Reception:
         """A put of a client, or one that a member has forwarded."""
         if ask.forwarded and ask.key < TABLES_HEADER:  # a key of a table may be that of a job
             self._local.budget.forwarded += 1
-        if self.admission.pressed and not self.admission.admits(sender, ask):
-            return
         local, routes = self._local, self._local.routes
+        unusual = (
+            self._overload.pressed
+            or local.caches.budgets
+            or local.store.fullness
+            or local.peers.full
+        )
+        if unusual and self.admission.takes(sender, ask):
+            return
         partition = hash_slot(ask.key) >> routes.shift
         peers = routes.asked[partition]
-        if local.caches.budgets and peers is not None and self._cache_takes(sender, ask):
-            return
         if peers is None and self._remote.proposes(ask, partition):
             self._intake.on_request(sender, ask, partition)
-        elif peers is None or (local.store.fullness and has_other_owner(local, ask)):
-            self._forwarder.on_request(sender, ask, self._remote.quick_owners(ask.key))
-        elif (local.store.fullness or local.peers.full) and (why := disk_problem(local, ask)):
-            refuse(local, sender, ask, Error.REFUSED, why, "kvctl check")
+        elif peers is None:
+            self._forward(sender, ask)
         elif ask.mode == STRONG:
             self._intake.on_request(sender, ask, partition)
         elif ask.force or not (self._outbox.any_registers and self.keyspace.takes(sender, ask)):
             self._writer.on_put(sender, ask, peers)
 
-    def _cache_takes(self, sender: Address, put: Put) -> bool:
-        """Refuse a write of a cache, or begin it anew in mode `strong`. False if it goes on as it is."""
-        local = self._local
-        if not local.caches.has(put.key):
-            return False
-        if put.mode != STRONG and put.follow and not put.force:
-            self._on_request(sender, in_strong(put))
-            return True
-        refusal = cache_refusal(local, put)
-        if refusal is not None:
-            refuse(local, sender, put, refusal.error, refusal.text, refusal.hint)
-        return refusal is not None
+    def _forward(self, sender: Address, put: Put) -> None:
+        self._forwarder.on_request(sender, put, self._remote.quick_owners(put.key))
 
     def take_list(self, client: Address, requests: Sequence[Any]) -> Sequence[Any]:
         """Do for a client's requests what is done for all at once. Returns those that are left: keys of
@@ -172,7 +160,7 @@ class Reception:
         if Get in kinds:
             requests = self._take_gets(client, requests)
             may_forward = requests and self._local.routes.sole_peers is None and kinds <= {Get, Put}
-            if may_forward and not self.admission.pressed and are_stored_keys(requests):
+            if may_forward and not self._overload.pressed and are_stored_keys(requests):
                 requests = self._forwarder.takes(client, requests)
         if Put in kinds and self._outbox.any_records:
             keys = [ask.key for ask in requests if type(ask) is Put and ask.mode != STRONG]

@@ -10,10 +10,39 @@ from collections.abc import Iterable
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.protocol.annotations import Annotation, latest
+from kvnode.protocol.annotations import Annotation, Annotations, latest
+from kvnode.protocol.notifications import DoorRequest
+from kvnode.protocol.rules import EpochRule, Role, Rules
+from kvnode.protocol.wire import Rid, Wire
 
 MEMCACHED_DATABASE = "memcached-database"
 """The annotation with the database that the memcached ports serve."""
+
+
+DECLARATIONS_PROTOCOL = 6
+
+
+class AskDeclarations(Wire, frozen=True, tag=251):
+    """Asks a member for its declarations."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE, control=True)
+
+    rid: Rid
+
+
+class MemberDeclarations(Wire, frozen=True, tag=252):
+    """The answer."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE, control=True)
+
+    rid: Rid
+    entries: Annotations
+    complete: bool
+    """False if its disk may have lost some that it had acknowledged."""
+
+
+class RenewDeclarations(DoorRequest, frozen=True):
+    """Answered once a majority that was asked after this has told its declarations."""
 
 
 class CacheView(Struct, frozen=True, array_like=True, gc=False):
@@ -34,6 +63,10 @@ class CacheView(Struct, frozen=True, array_like=True, gc=False):
 def budget_name(db: int) -> str:
     """The annotation with the budget of a cache."""
     return f"cache:{db}"
+
+
+DECLARATION_NAMES = frozenset((MEMCACHED_DATABASE, *map(budget_name, range(config.DATABASES))))
+"""The annotations that affect how data is served."""
 
 
 def budgets_in(entries: Iterable[Annotation]) -> dict[int, int]:

@@ -18,6 +18,7 @@ from __future__ import annotations
 from typing import TypeAlias, get_args
 
 from kvnode.protocol.annotations import GossipAnnotations
+from kvnode.protocol.caches import AskDeclarations, MemberDeclarations
 from kvnode.protocol.consensus import (
     AcceptRegisters,
     PrepareRegisters,
@@ -203,6 +204,8 @@ Message: TypeAlias = (
     | RingTold
     | StagedTold
     | GossipAnnotations
+    | AskDeclarations
+    | MemberDeclarations
     | Knock
     | ClaimAddress
     | ClaimRefused

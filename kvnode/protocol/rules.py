@@ -1,7 +1,7 @@
 """What a message declares beside its fields: who may send it, its epoch rule, and its validation.
 
 Promises: a message without `rules` does not load. Never: enforces them. `auth/guard.py` does that for the
-role, `core/topology/gate.py` for the epoch, and `core/judge.py` calls `validate`.
+role, `core/topology/gate.py` for the epoch, and `core/admission/judge.py` calls `validate`.
 """
 
 from __future__ import annotations

@@ -282,7 +282,9 @@ def open_doors(
     memcached = GuardedMemcached if security else MemcachedConnection
     http = HttpDoor(node.id.encode(), (security.key.cluster_secret or b"") if security else b"")
     spoken: dict[str, Callable[[int], Connection]] = {
-        "redis": lambda number: redis(number, guide.better, mode, scripts, about.census),
+        "redis": lambda number: redis(
+            number, guide.better, mode, scripts, about.census, about.budget_of
+        ),
         "memcached": lambda number: memcached(
             number, doors.tally, limit, doors.oversized, node.local.caches
         ),
@@ -299,6 +301,7 @@ def open_doors(
         sleep=time.sleep if allow_faults else None,
         slow=node.local.activity.slow,
     )
+    about.budget_of = node.local.caches.budget_of
     rng = random.Random(secrets.randbits(64))
     admit = security.admit if security else None
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from kvnode import config
-from kvnode.core.stopping import Stopping
+from kvnode.core.admission.stopping import Stopping
 from kvnode.protocol import messages as m
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import STRONG
@@ -25,7 +25,7 @@ def node() -> Iterator[ServedNode]:
 def stored(node: ServedNode, key: bytes) -> bytes:
     """The record of a key, once the stop is over."""
     node.until(lambda: node.driver.drained and node.doors.drained)
-    node.hand.node.stopping = None
+    node.hand.node.admission.stopping = None
     node.turn(get(key, mode=STRONG))
     node.until(lambda: node.native_replies)
     return node.native_replies.pop().record or b""
@@ -117,7 +117,7 @@ def test_a_native_write_is_answered_and_the_next_one_refused(node, write) -> Non
 
 
 def stopping(hand: Hand) -> Hand:
-    hand.node.stopping = Stopping(hand.local, MARK)
+    hand.node.admission.stopping = Stopping(hand.local, MARK)
     return hand
 
 

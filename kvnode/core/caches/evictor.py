@@ -77,7 +77,7 @@ class Evictor:
             self._revisit_tombstones(self.usage[db])
             candidates += self.usage[db].candidates(budget)
         self._mark_full()
-        if local.standing.refusal or (local.routes.others and not local.caches.confirmed):
+        if local.standing.refusal or (candidates and not local.caches.are_current()):
             return
         self._due = {key: self._due.get(key) or now + self._wait_ms(key) for key in candidates}
         for key, due in self._due.items():

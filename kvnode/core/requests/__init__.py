@@ -7,7 +7,7 @@ answered once W owners hold it on disk. For an owner that is out of reach a fall
 and in mode `eventual` that counts towards W. A get ends in `glances.py` if R owners hold the same.
 Otherwise `reader.py` asks them for their copies, and answers with the merge.
 
-Before that, `admission.py` refuses what is too much, and `forwarder.py` passes on what this node
+Before that, `core/admission` refuses what is too much, and `forwarder.py` passes on what this node
 does not own.
 
     writer.py       coordinates a put or delete
@@ -30,6 +30,5 @@ does not own.
     forwarder.py    requests for keys of others
     scanner.py      scans; `pages.py` is one node's page of them
     chosen.py       which registers of a scan are known to be chosen
-    admission.py    refuses what is too much, early
     wiring.py       hands each of these what it needs of the others
 """

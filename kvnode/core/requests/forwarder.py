@@ -1,5 +1,5 @@
 """Forwarding: a request that reached a node which does not own its key goes on to one that does. So
-does a write that reached a full disk (`core/diskfull.py`).
+does a write that reached a full disk (`core/admission/diskfull.py`).
 
 If that owner is late, a second one is asked. Once no owner can be reached, an `eventual` request is
 coordinated here, by a fallback. See docs/internals/hedging.md.

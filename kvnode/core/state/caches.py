@@ -6,27 +6,40 @@ Promises: without a cache `budgets` is empty, and requests test nothing else. Ne
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from kvnode import config
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.values.order import KeySpan
 from kvnode.protocol.annotations import Annotations
-from kvnode.protocol.caches import budgets_in, memcached_database_in
+from kvnode.protocol.caches import DECLARATION_NAMES, budgets_in, memcached_database_in
 from kvnode.protocol.redis.databases import HEADERS, split_key
+from kvnode.protocol.types import Millis
 
 RESTORED = "restored-caches"
+UNDECLARED = "too few members have told this node which databases are caches"
 
 
 class Caches:
     """The declarations of one node."""
 
-    def __init__(self, outbox: Outbox, settings: config.Settings) -> None:
+    def __init__(
+        self, outbox: Outbox, settings: config.Settings, now: Callable[[], Millis]
+    ) -> None:
         self._outbox = outbox
         self._settings = settings
+        self._now = now
+        self.entries: Annotations = ()
         self.budgets: dict[int, int] = {}
         """Database -> the bytes that it may take on this node."""
         self.memcached_db = 0
-        self.confirmed = False
-        """Whether another member has sent its declarations in this boot. Those of the disk may be old."""
+        self.learnt = True
+        """False on a new or restored disk until a member has answered (`caches/declarations.py`)."""
+        self.complete = True
+        """False there until enough members have."""
+        self.current_until: Millis = 0
+        self.wanted = False
+        """Whether anybody has needed the lease since the members were last asked."""
         self.full: set[int] = set()
         """The caches that take no more data."""
         self.restored = bool(outbox.fact(RESTORED))
@@ -34,14 +47,24 @@ class Caches:
 
     def declare(self, entries: Annotations) -> None:
         """Take the declarations from the cluster's annotations."""
+        self.entries = tuple(entry for entry in entries if entry.name in DECLARATION_NAMES)
         self.budgets = budgets_in(entries)
         self.memcached_db = memcached_database_in(entries)
         self.full.intersection_update(self.budgets)
+
+    def are_current(self) -> bool:
+        """Whether a majority has confirmed the declarations lately. Asking keeps that lease renewed."""
+        self.wanted = True
+        return self._now() < self.current_until
 
     def set_restored(self, *, restored: bool) -> None:
         """Change `restored` durably."""
         self.restored = restored
         self._outbox.note(RESTORED, b"1" if restored else b"")
+
+    def budget_of(self, db: int) -> int | None:
+        """The budget of a database: 0 if it is no cache, and None if that is not known yet."""
+        return self.budgets.get(db, 0) if self.learnt else None
 
     def has(self, key: bytes) -> bool:
         """Whether a stored key belongs to a cache."""

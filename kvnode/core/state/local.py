@@ -125,7 +125,7 @@ class Local:
         self.settings = settings
         self.outbox = Outbox(store, me)
         self.paged_keys = PagedKeys(self.outbox)
-        self.caches = Caches(self.outbox, settings)
+        self.caches = Caches(self.outbox, settings, lambda: self.now)
         self.budget = Budget(settings.background_percent)
         self.intake = FileIntake(store, self.outbox, self.budget)
         self.damage = DamagedRows(store)

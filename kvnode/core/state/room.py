@@ -1,4 +1,4 @@
-"""Room: which copies a replica with a full disk still takes (`core/diskfull.py` has the levels).
+"""Room: which copies a replica with a full disk still takes (`core/admission/diskfull.py` has the levels).
 
 Promises: below OVERFULL it takes all. Never: refuses what makes a key smaller, until nothing is left.
 """

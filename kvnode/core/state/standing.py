@@ -67,7 +67,7 @@ class Standing:
         self.restoring = False
         """Whether a backup is being restored. Then `refusal` says so, too."""
         self.starting = False
-        """Whether it has restarted, and not met a majority of the owners yet (`core/starting.py`)."""
+        """Whether it has restarted, and not met a majority of the owners yet (`core/admission/starting.py`)."""
         self.refusal = ""
         """Why this node coordinates no requests now; empty in good times."""
         self._reasons: dict[str, str] = {}

@@ -19,6 +19,7 @@ from kvnode.protocol.annotations import (
     LockScaling,
     latest,
 )
+from kvnode.protocol.caches import DECLARATION_NAMES
 from kvnode.protocol.messages import Done
 from kvnode.protocol.types import Address, Millis, NodeId
 
@@ -40,21 +41,23 @@ class AnnotationStore:
 
     def on_annotate(self, client: Address, request: Annotate) -> None:
         """An operator or an autoscaler sets annotations."""
-        self._merge(request.entries)
+        self.merge(request.entries)
         self._gossip_at = 0.0
         self._local.outbox.ack(client, Done(request.rid, len(request.entries)))
 
     def on_gossip(self, sender: NodeId, gossip: GossipAnnotations) -> None:
         """A member sends its annotations."""
-        self._merge(gossip.entries)
+        self.merge(gossip.entries)
         local = self._local
-        local.caches.confirmed = True
         if gossip.wants_reply and local.protocol >= ANNOTATIONS_PROTOCOL:
             local.outbox.send(sender, GossipAnnotations(self.entries))
 
-    def _merge(self, entries: Annotations) -> None:
+    def merge(self, entries: Annotations) -> None:
+        """Store those that are news. If there are too many, notes go, and never a declaration."""
         merged = latest((*self.entries, *entries)).values()
-        ranked = sorted(merged, key=lambda entry: (bool(entry.value), entry))
+        ranked = sorted(
+            merged, key=lambda entry: (entry.name in DECLARATION_NAMES, bool(entry.value), entry)
+        )
         kept = tuple(ranked[-config.ANNOTATIONS_MAX :])
         if kept != self.entries:
             self.entries = kept
@@ -75,11 +78,8 @@ class AnnotationStore:
         if not self.entries or now < self._gossip_at:
             return
         local = self._local
-        urgent = bool(local.caches.budgets) and not local.caches.confirmed
-        self._gossip_at = now + (
-            config.CACHE_CONFIRM_MS if urgent else config.ANNOTATIONS_GOSSIP_MS
-        )
+        self._gossip_at = now + config.ANNOTATIONS_GOSSIP_MS
         if local.protocol >= ANNOTATIONS_PROTOCOL and local.routes.others:
             local.outbox.send(
-                local.rng.choice(local.routes.others), GossipAnnotations(self.entries, urgent)
+                local.rng.choice(local.routes.others), GossipAnnotations(self.entries)
             )

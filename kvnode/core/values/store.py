@@ -48,7 +48,7 @@ CUT_KNOWN = "cut-known"
 """The fact that names the last power cut that was taken into account."""
 
 ROOMY, FULL, OVERFULL, EXHAUSTED = range(4)
-"""How full a disk is. `core/diskfull.py` says what a node does at each level."""
+"""How full a disk is. `core/admission/diskfull.py` says what a node does at each level."""
 
 
 class Stored(Struct, frozen=True, gc=False):

@@ -99,6 +99,8 @@ class Ask(NamedTuple):
 
     name: bytes
     args: tuple[bytes, ...] = ()
+    db: int = 0
+    """The database of the connection, where the answer depends on it."""
 
 
 Question: TypeAlias = Run | Together | Walk | Ask | DoorRequest

@@ -8,6 +8,7 @@ What a command means stands in docs/memcached.md. `meta.py` and `binary.py` have
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Protocol
@@ -45,6 +46,7 @@ from kvnode.fronts.memcached.meta import META
 from kvnode.fronts.memcached.packets import REQUEST, Packet, Packets, ResponseStatus
 from kvnode.fronts.memcached.tally import Tally
 from kvnode.fronts.memcached.text import STORAGE, CommandLine, Lines, error_line
+from kvnode.protocol.caches import RenewDeclarations
 from kvnode.protocol.counts import UNKNOWN_COMMAND
 
 MEMCACHED_VERSION = "1.6.18"
@@ -66,14 +68,21 @@ ERROR_STATUSES = {
     if status.name not in ("OK", "NOT_FOUND", "EXISTS", "NOT_STORED")
 }
 
+WITHOUT_DATABASE = frozenset(
+    ("version", "verbosity", "mn", "quit", "stats", "slabs", "cache_memlimit", UNKNOWN_COMMAND)
+)
+
 Words = Sequence[bytes]
 
 
-class Declarations(Protocol):
+class KnownCaches(Protocol):
     """What a node knows of caches. It may change between two commands."""
 
     memcached_db: int
     budgets: dict[int, int]
+
+    def are_current(self) -> bool:
+        """Whether a command may rely on them now."""
 
 
 class MemcachedConnection(Connection):
@@ -88,7 +97,7 @@ class MemcachedConnection(Connection):
         tally: Tally | None = None,
         limit: int = config.PAIR_BYTES_CEILING,
         oversized: Oversized | None = None,
-        caches: Declarations | None = None,
+        caches: KnownCaches | None = None,
     ) -> None:
         """`tally`, `oversized` and `caches` are those of the node. `limit` is `max_pair_bytes`."""
         super().__init__(number)
@@ -100,6 +109,10 @@ class MemcachedConnection(Connection):
         self._refused_any = False
         """One error stands for all refused commands: many of them expect no reply."""
         self._parser: Lines | Packets | None = None
+        self._deferred: deque[Packet | CommandLine] = deque()
+        """Commands that wait until the members have told which database this port serves."""
+        self._failure: Problem | None = None
+        """While those are accepted: why they have not."""
 
     def receive(self, data: bytes) -> None:
         """Bytes from the client."""
@@ -109,25 +122,74 @@ class MemcachedConnection(Connection):
             self.refusals += not self._refused_any
             self._refused_any = True
             return
-        if self._caches is not None:
-            self.db = self._caches.memcached_db
-            cached = self.db in self._caches.budgets
-            self._limit = config.PAIR_BYTES_CEILING if cached else self._max_pair_bytes
+        current = self._follow_declarations()
         if self._parser is None:
             self._parser = Packets() if data[0] == REQUEST else Lines()
         for command in self._parser.feed(data):
             self.command = name = _name_of(command)
             self.counts[name] += 1
             self.port.total += 1
-            if isinstance(command, Packet):
-                self._accept_packet(command)
-            elif command.words == [b"quit"] or _is_http(command):
-                self._closing = True
+            if self._deferred:
+                self._defer(command)
+            elif current and name != "flush_all":
+                self._accept(command)
+            elif self._caches is not None and _needs_database(command):
+                self._defer(command)
+                self._await_declarations()
             else:
-                self._accept_line(command)
+                self._accept(command)
             if self._closing:
                 return
         self._closing = self._parser.broken
+
+    def _accept(self, command: Packet | CommandLine) -> None:
+        if isinstance(command, Packet):
+            self._accept_packet(command)
+        elif command.words == [b"quit"] or _is_http(command):
+            self._closing = True
+        else:
+            self._accept_line(command)
+
+    def _follow_declarations(self) -> bool:
+        """Take the database and its limit from the node. Returns whether they can be relied on."""
+        if self._caches is None:
+            return True
+        self.db = self._caches.memcached_db
+        cached = self.db in self._caches.budgets
+        self._limit = config.PAIR_BYTES_CEILING if cached else self._max_pair_bytes
+        return self._caches.are_current()
+
+    def _defer(self, command: Packet | CommandLine) -> None:
+        self._deferred.append(command)
+        self.deferred += 1
+
+    def _await_declarations(self) -> None:
+        """Have the members asked, once all earlier commands are over."""
+
+        def ask(_: Reply) -> Request:
+            return Then(RenewDeclarations(), partial(self._accept_deferred, self.deferred))
+
+        self._pipeline.add(Then(Known(None), ask), _silent)
+
+    def _accept_deferred(self, count: int, reply: Reply) -> Request:
+        """Accept the commands that had come when the members were asked. A flush has them asked anew."""
+        if self._follow_declarations():
+            count = self.deferred
+        self._failure = reply if isinstance(reply, Problem) else None
+        ended, self._closing = self._closing, False
+        for place in range(count):
+            if place and _name_of(self._deferred[0]) == "flush_all":
+                break
+            self._accept(self._deferred.popleft())
+            if self._closing:
+                self._deferred.clear()
+                break
+        self._failure = None
+        self._closing |= ended
+        self.deferred = len(self._deferred)
+        if self._deferred:
+            self._await_declarations()
+        return Known(None)
 
     def count_error(self, reply: bytes) -> None:
         """Count an error by its first word, or by its binary status."""
@@ -145,11 +207,11 @@ class MemcachedConnection(Connection):
     def _accept_line(self, line: CommandLine) -> None:
         """The only way in for lines: `guarded.py` checks them here."""
         if line.words[:2] == [b"stats", b"cachedump"]:
-            self._pipeline.add(cachedump(line.words[2:], self.db), show)
+            self._add_in_database(cachedump(line.words[2:], self.db), show)
         elif line.words[:1] == [b"stats"]:
             self._pipeline.add(self._stats(tuple(line.words[1:])), show)
         elif line.words[:1] == [b"flush_all"]:
-            self._pipeline.add(*_flush_all(line.words[1:], self.db))
+            self._add_in_database(*_flush_all(line.words[1:], self.db))
         else:
             self._add(*_read(line))
 
@@ -171,7 +233,7 @@ class MemcachedConnection(Connection):
                 self._pipeline.add(self._stats(words), partial(binary.stats, packet))
             case "flush_all":
                 request = Known(NO_DELAY) if any(packet.extras) else flush(self.db)
-                self._pipeline.add(request, partial(binary.done, opcode, packet))
+                self._add_in_database(request, partial(binary.done, opcode, packet))
             case "version":
                 self._respond(packet.response(MEMCACHED_VERSION.encode()))
             case "mn" | "quit":
@@ -190,7 +252,12 @@ class MemcachedConnection(Connection):
     def _add(self, request: Request, packer: Packer) -> None:
         """A command on keys."""
         stored = in_database(_within(self._limit, request, self._oversized), self.db)
-        self._pipeline.add(stored, partial(self._counted, request, packer))
+        self._add_in_database(stored, partial(self._counted, request, packer))
+
+    def _add_in_database(self, request: Request, packer: Packer) -> None:
+        if self._failure is not None and type(request) is not Known:
+            request = Known(self._failure)
+        self._pipeline.add(request, packer)
 
     def _stats(self, words: tuple[bytes, ...]) -> Request:
         return Then(Ask(b"STATS", words), lambda told: Known(self._tally.stats(words, told)))
@@ -198,6 +265,12 @@ class MemcachedConnection(Connection):
     def _counted(self, request: Request, packer: Packer, reply: Reply) -> bytes:
         self._tally.count(request, reply)
         return packer(reply)
+
+
+def _needs_database(command: Packet | CommandLine) -> bool:
+    if isinstance(command, CommandLine) and command.words[:2] == [b"stats", b"cachedump"]:
+        return True
+    return _name_of(command) not in WITHOUT_DATABASE
 
 
 def _name_of(command: Packet | CommandLine) -> str:

@@ -15,7 +15,7 @@ from kvnode.core.functions.content import OK, SYNTAX, Refused
 from kvnode.core.functions.integers import integer
 from kvnode.fronts.common.asking import Ask
 from kvnode.fronts.common.connection import Guests, Visitor
-from kvnode.fronts.redis.answers import REDIS_VERSION
+from kvnode.fronts.redis.answers import REDIS_VERSION, BudgetOf, eviction_policy, no_budget
 from kvnode.fronts.redis.census import Census
 from kvnode.fronts.redis.cluster import Guide
 from kvnode.fronts.redis.functions.numbers import real
@@ -69,6 +69,7 @@ class About:
         self._report, self._ring = report, ring
         self._guests, self._clock = guests, clock
         self._guide = guide
+        self.budget_of: BudgetOf = no_budget
         self._slow = deque() if slow is None else slow
 
     def tell(self, ask: Ask, number: int) -> Reply:
@@ -90,7 +91,9 @@ class About:
                 # An acknowledged write is synced on a majority, and one of them is no replica to Redis.
                 return majority(self._ring().n) - 1
             case b"INFO", sections:
-                return Verbatim(self._info({each.decode("latin-1").lower() for each in sections}))
+                return Verbatim(
+                    self._info({each.decode("latin-1").lower() for each in sections}, ask.db)
+                )
             case b"CONFIG", (b"RESETSTAT",):
                 self._forgotten = self._totals(self._report())
                 return OK
@@ -128,11 +131,11 @@ class About:
             self._guests().dismiss(visitor.number)
         return len(visitors)
 
-    def _info(self, wanted: set[str]) -> bytes:
+    def _info(self, wanted: set[str], db: int) -> bytes:
         everything = not wanted or wanted & {"all", "default", "everything"}
         shown = [
             f"# {title}\r\n" + "".join(f"{name}:{value}\r\n" for name, value in rows.items())
-            for title, rows in self._sections().items()
+            for title, rows in self._sections(self.budget_of(db)).items()
             if everything or title.lower() in wanted
         ]
         return "\r\n".join(shown).encode()
@@ -140,7 +143,7 @@ class About:
     def _totals(self, report: NodeReport) -> dict[str, int]:
         return {**self._guests().totals, "evicted_keys": report.counters.get("evicted", 0)}
 
-    def _sections(self) -> dict[str, Mapping[str, object]]:
+    def _sections(self, budget: int | None) -> dict[str, Mapping[str, object]]:
         report, guests = self._report(), self._guests()
         user, system = self._processor()
         door = next((view for view in report.doors if view.protocol == "redis"), None)
@@ -175,8 +178,8 @@ class About:
                 "used_memory": report.rss_bytes,
                 "used_memory_human": f"{report.rss_bytes / 2**20:.2f}M",
                 "used_memory_rss": report.rss_bytes,
-                "maxmemory": 0,
-                "maxmemory_policy": "noeviction",
+                "maxmemory": budget or 0,
+                "maxmemory_policy": eviction_policy(budget),
                 **{f"kvnode_cache_db{cache.db}": _cache_row(cache) for cache in report.caches},
             },
             "Persistence": {

@@ -6,7 +6,7 @@ Never: accepts a setting that would have no effect.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from kvnode import config
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
@@ -23,8 +23,6 @@ SETTINGS = {
     "appendfsync": "always",
     "appendonly": "yes",
     "databases": str(config.DATABASES),
-    "maxmemory": "0",
-    "maxmemory-policy": "noeviction",
     "proto-max-bulk-len": str(config.BULK_BYTES_MAX),
     "save": "",
     "timeout": "0",
@@ -60,6 +58,27 @@ NO_PASSWORD = Problem(
 WRONG_PASSWORD = Problem("WRONGPASS invalid username-password pair or user is disabled.")
 
 
+BudgetOf = Callable[[int], int | None]
+"""Database -> its budget as a cache: 0 if it is none, and None if the node does not know yet."""
+
+
+def no_budget(_: int) -> int:
+    """For a node without caches."""
+    return 0
+
+
+def eviction_policy(budget: int | None) -> str:
+    """Job queues check this. Of Redis' policies, LRU is the nearest to evicting by the last write."""
+    if budget is None:
+        return "unknown"
+    return "allkeys-lru" if budget else "noeviction"
+
+
+def _settings_with(budget: int | None) -> Mapping[str, str]:
+    memory = {"maxmemory": str(budget or 0), "maxmemory-policy": eviction_policy(budget)}
+    return dict(sorted((SETTINGS | memory).items()))
+
+
 def greeting(version: int, number: int) -> Reply:
     """What HELLO answers."""
     return Pairs(
@@ -90,7 +109,7 @@ def check_name(name: bytes, what: str) -> None:
 
 
 def on_or_off(args: Args) -> Request:
-    """CLIENT NO-EVICT and NO-TOUCH: nothing is evicted, and no touch is noted."""
+    """CLIENT NO-EVICT and NO-TOUCH: no client is evicted, and no touch is noted."""
     return Known(OK if args[0].upper() in {b"ON", b"OFF"} else SYNTAX)
 
 
@@ -122,18 +141,18 @@ def tracking(args: Args) -> Request:
     return Known(Problem("ERR this server does not track what clients have read"))
 
 
-def settings(args: Args) -> Request:
+def settings(args: Args, budget: int | None) -> Request:
     """CONFIG GET: the settings that match one of the patterns."""
     patterns = [pattern.lower() for pattern in args]
     found = [
         (name.encode(), value.encode())
-        for name, value in (SETTINGS | LAYOUT).items()
+        for name, value in {**_settings_with(budget), **LAYOUT}.items()
         if any(matches(pattern, name.encode()) for pattern in patterns)
     ]
     return Known(Pairs(tuple(found)))
 
 
-def keep_settings(args: Args) -> Request:
+def keep_settings(args: Args, budget: int | None) -> Request:
     """CONFIG SET: accepts what is so already, and what changes no answer."""
     if len(args) % 2:
         return Known(wrong_number("config|set"))
@@ -141,7 +160,7 @@ def keep_settings(args: Args) -> Request:
         word = name.decode("latin-1")
         if word.lower() in LAYOUT:
             continue
-        present = SETTINGS.get(word.lower())
+        present = _settings_with(budget).get(word.lower())
         if present is None:
             reason = f"Unknown option or number of arguments for CONFIG SET - '{word}'"
             return Known(Problem(f"ERR {reason}"))

@@ -58,9 +58,9 @@ class Census:
         self._rest: tuple[WallMillis, WallMillis] = (0, 0)
         """From when until when only `INFO keyspace` counts."""
 
-    def info(self, args: Sequence[bytes]) -> Request:
+    def info(self, args: Sequence[bytes], db: int = 0) -> Request:
         """INFO, after as much counting as its sections need."""
-        ask, sections = Ask(b"INFO", tuple(args)), {word.lower() for word in args}
+        ask, sections = Ask(b"INFO", tuple(args), db), {word.lower() for word in args}
 
         def begin(_: Reply) -> Request:
             now = self._clock()

@@ -121,6 +121,7 @@ class RedisConnection(Connection):
         mode: int = STRONG,
         scripts: ScriptCache | None = None,
         census: Census | None = None,
+        budget_of: answers.BudgetOf = answers.no_budget,
     ) -> None:
         """`better` knows which node serves a slot better than this one. `mode` is the one to begin in.
         `scripts` and `census` are those of the node.
@@ -139,7 +140,7 @@ class RedisConnection(Connection):
         self._subscriptions: pubsub.Subscriptions | None = None
         """None unless it has a subscription, or is getting one."""
         self._requests = Requests()
-        self._commands: dict[str, Callable[[Args], Request]] = self._table()
+        self._commands: dict[str, Callable[[Args], Request]] = self._table(budget_of)
         self._begin_anew()
 
     def _begin_anew(self) -> None:
@@ -388,7 +389,7 @@ class RedisConnection(Connection):
             return lambda reply: b""
         return (EXEC_PACKERS if executes else PACKERS)[self.version]
 
-    def _table(self) -> dict[str, Callable[[Args], Request]]:
+    def _table(self, budget_of: answers.BudgetOf) -> dict[str, Callable[[Args], Request]]:
         """The commands of the connection itself."""
         return {
             **pubsub.COMMANDS,
@@ -413,8 +414,8 @@ class RedisConnection(Connection):
             "client|no-touch": answers.on_or_off,
             "client|tracking": answers.tracking,
             "client|getredir": lambda args: Known(-1),
-            "config|get": answers.settings,
-            "config|set": answers.keep_settings,
+            "config|get": lambda args: answers.settings(args, budget_of(self.db)),
+            "config|set": lambda args: answers.keep_settings(args, budget_of(self.db)),
             "command": lambda args: Known(describe((b"INFO",))),
             "command|count": lambda args: Known(describe((b"COUNT",))),
             "command|docs": lambda args: Known(describe((b"DOCS", *args))),
@@ -433,7 +434,7 @@ class RedisConnection(Connection):
             "kv.siblings": lambda args: Ask(b"KV.SIBLINGS", (stored_key(self.db, args[0]),)),
             "function|flush": answers.flush_functions,
             "function|list": answers.list_functions,
-            "info": self._census.info if self._census else lambda args: Ask(b"INFO", tuple(args)),
+            "info": self._info,
             "memory|usage": lambda args: databases.memory_usage(args, self.db),
             "cluster|keyslot": lambda args: Known(hash_slot(args[0])),
             "cluster|countkeysinslot": lambda args: scans.count_in_slot(args, self.db),
@@ -490,6 +491,11 @@ class RedisConnection(Connection):
         """A node without keys has one user, and any password is right for it. Raises `Refused`."""
         if user != b"default":
             raise Refused(answers.NO_PASSWORD if user is None else answers.WRONG_PASSWORD)
+
+    def _info(self, args: Args) -> Request:
+        if self._census is None:
+            return Ask(b"INFO", tuple(args), self.db)
+        return self._census.info(args, self.db)
 
     def _select(self, args: Args) -> Request:
         self.db = databases.database_in(args[0])
@@ -651,7 +657,7 @@ class RedisConnection(Connection):
             return Known(EXECABORT)
         before = self._state()
         parts = [
-            Ask(b"INFO", tuple(command[1:]))
+            Ask(b"INFO", tuple(command[1:]), self.db)
             if spec.name == "info"
             else self._request(spec, command)
             for spec, command in queue

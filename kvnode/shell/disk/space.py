@@ -4,7 +4,7 @@ Promises: `fullness` rises while the writes that were accepted still fit. When a
 the last byte, the reserve gives room for deletes and for a start. Never: holds data in the reserve.
 
     free bytes ──┬─ headroom ─────┬─ half of it ──────┬─ 0, and the reserve is used up
-      ROOMY      │  FULL          │  OVERFULL         │  EXHAUSTED          (`core/diskfull.py`)
+      ROOMY      │  FULL          │  OVERFULL         │  EXHAUSTED          (`core/admission/diskfull.py`)
 
 The loop and the flusher both call it. See docs/internals/storage.md "A full disk".
 """

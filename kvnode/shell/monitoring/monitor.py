@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 from kvnode import config
 from kvnode.core.node import Node
+from kvnode.core.state.caches import UNDECLARED
 from kvnode.core.state.outbox import Turn
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.reports import NodeReport
@@ -85,7 +86,7 @@ class Monitor:
             self.outcomes.count(turn.acks)
         if not self._caught_up:
             lacking = local.standing.recovering or local.standing.voteless
-            self._caught_up = local.routes.is_member and not lacking
+            self._caught_up = local.routes.is_member and local.caches.complete and not lacking
         if self._wanted:
             self._wanted = False
             self._sample = self._take_sample()
@@ -132,4 +133,6 @@ class Monitor:
             return "it is no member: kvctl cluster join"
         if local.standing.refusal:
             return local.standing.refusal
+        if not (self._caught_up or local.caches.complete):
+            return UNDECLARED
         return "" if self._caught_up else "it does not count for quorums yet"

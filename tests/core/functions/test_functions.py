@@ -84,8 +84,9 @@ REPLIES = [
     ("BITFIELD_RO SET u8 0 1", GONE, Outcome(Problem("ERR BITFIELD_RO only supports the GET subcommand"))),
     # Limits.
     ("SETRANGE 999999999 x", Content(b"a"), Outcome(TOO_LARGE)),
-    ("SETBIT 8000000 1", Content(b"a"), Outcome(Problem("ERR bit offset is not an integer or out of range"))),
-    ("NOSUCH", Content(b"a"), Outcome(Problem("ERR this node does not know that function"))),
+    ("SETBIT 8000000 1", Content(b"a"),
+     Outcome(Problem("ERR bit offset is not an integer or out of range", aborts=True))),
+    ("NOSUCH", Content(b"a"), Outcome(Problem("ERR this node does not know that function", aborts=True))),
 ]  # fmt: skip
 
 
@@ -119,7 +120,8 @@ def test_a_result_over_the_limit_is_refused_and_nothing_is_written() -> None:
     assert size_problem(b"key", Content(b"1234567"), 10) is None
     assert size_problem(b"key", Content(b"12345678"), 10) == Problem(
         "ERR string exceeds maximum allowed size: key and value may have 10 bytes "
-        "(max_pair_bytes; kvctl up --max-pair)"
+        "(max_pair_bytes; kvctl up --max-pair)",
+        aborts=True,
     )
 
 

@@ -168,7 +168,6 @@ def test_a_node_does_not_evict_by_a_declaration_that_was_removed_in_its_absence(
     world.crash("n3")
     declare(world, 0)
     monkeypatch.setattr(config, "CACHE_EVICT_SHARE", 0.3)
-    monkeypatch.setattr(config, "CACHE_CONFIRM_MS", 3_000)
     world.partition(["n1", "n2"], ["n3"])
     world.restart("n3")
     world.run(500)

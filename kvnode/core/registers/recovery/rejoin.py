@@ -204,7 +204,7 @@ class Rejoin:
         local = self._local
         if not self._saved:
             self.vote_where_sure()
-        if local.caches.restored and self._ballots_dead:  # by now it knows of newer declarations
+        if local.caches.restored and self._ballots_dead and local.caches.complete:
             next(self._discarding, None)
         if now < self._next or not self._standing.lost_votes:
             return

@@ -12,7 +12,6 @@ See docs/internals/clients.md "A clean stop".
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Any
 
 from kvnode import config
@@ -37,15 +36,12 @@ class Stopping:
         local = self._local
         return bool(local.routes.others) and local.now < self._began + config.STOP_VOTES_MS
 
-    def admit(self, sender: Address, messages: Sequence[Any]) -> list[Any]:
-        """Refuse the new requests among these messages, and return the others."""
-        admitted = []
-        for message in messages:
-            if self._is_new_request(sender, message):
-                self._refuse(sender, message)
-            else:
-                admitted.append(message)
-        return admitted
+    def takes(self, sender: Address, message: object) -> bool:
+        """Refuse a message if it is a new request."""
+        is_new = self._is_new_request(sender, message)
+        if is_new:
+            refuse_unbegun(self._local, sender, message, STOPPING)
+        return is_new
 
     def _is_new_request(self, sender: Address, message: object) -> bool:
         if isinstance(sender, str):
@@ -55,16 +51,18 @@ class Stopping:
             return False
         return hasattr(message, "rid") and not isinstance(message, Hello)
 
-    def _refuse(self, sender: Address, request: Any) -> None:
-        # A client remembers its earlier attempts, and asks no other node after `maybe_applied`.
-        # A forwarder relies on the owner to tell of them.
-        attempted = isinstance(request, Put) and request.forwarded and request.retry
-        refusal = Failed(
-            rid=request.rid,
-            epoch=self._local.routes.epoch,
-            error=Error.REFUSED,
-            message=STOPPING,
-            hint="kvctl status",
-            maybe_applied=attempted,
-        )
-        self._local.outbox.send(sender, refusal)
+
+def refuse_unbegun(local: Local, sender: Address, request: Any, why: str) -> None:
+    """Refuse a request on its arrival, so that its sender asks another node."""
+    # A client remembers its earlier attempts, and asks no other node after `maybe_applied`.
+    # A forwarder relies on the owner to tell of them.
+    attempted = isinstance(request, Put) and request.forwarded and request.retry
+    refusal = Failed(
+        rid=request.rid,
+        epoch=local.routes.epoch,
+        error=Error.REFUSED,
+        message=why,
+        hint="kvctl status",
+        maybe_applied=attempted,
+    )
+    local.outbox.send(sender, refusal)

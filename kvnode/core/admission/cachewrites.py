@@ -7,7 +7,7 @@ the end of a transaction, for the budget.
 from __future__ import annotations
 
 from kvnode import config
-from kvnode.core.diskfull import adds_data
+from kvnode.core.admission.diskfull import adds_data
 from kvnode.core.registers.proposal import Refusal
 from kvnode.core.registers.rules import name_problem
 from kvnode.core.state.local import Local

@@ -1,4 +1,4 @@
-"""Admission: how many requests may be in flight at this node, by what they hold and by how late it
+"""Overload: how many requests may be in flight at this node, by what they hold and by how late it
 is.
 
 Promises: what is too much is refused at once, as `Overloaded`, without a trace; some requests are
@@ -40,7 +40,7 @@ class Awaited(Protocol):
         ...
 
 
-class Admission:
+class Overload:
     """The door for requests while there are too many."""
 
     def __init__(self, local: Local, writer: Writer, awaited: tuple[Awaited, ...]) -> None:
