@@ -22,3 +22,12 @@ BULK_BURST_S = 0.001
 
 BULK_REST_S_MAX = 0.5
 """The longest such rest."""
+
+BACKGROUND_BYTES_MAX = 2 * 1024 * 1024
+"""The rows that one kind of background work reads in a turn, or has under way: evictions, expiries,
+reaping, scrubs, exchanges, repairs, hints and cleanup. It is exceeded by at most one row, or one leaf of the
+hash tree. The limits by count suit small rows, and this one suits large rows."""
+
+UNSEEN_ROW_SHARE = 8
+"""A row that has yet to be fetched counts with this part of the largest size that it may have. So they
+can exceed the limit by that factor, and small ones are still repaired quickly."""

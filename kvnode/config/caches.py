@@ -21,6 +21,9 @@ nothing until its tombstone is reaped."""
 EVICTION_CANDIDATES, EVICTIONS_AT_ONCE = 2_048, 1_024
 """The oldest keys of a cache that one tick looks at, and the evictions that a node has under way."""
 
+EVICTION_CANDIDATE_BYTES = 16 * 1024 * 1024
+"""The bytes of those keys. With more, other owners would lose patience and compete for them."""
+
 EVICTION_WAIT_MS = 150
 """How long an owner leaves an eviction to each owner before it, so that their rounds do not compete."""
 

@@ -141,6 +141,9 @@ class CompareKeys(Wire, frozen=True, tag=57):
     are too many for one message."""
 
 
+SHORT_ANSWERS_PROTOCOL = 6
+
+
 class KeysCompared(Wire, frozen=True, tag=58):
     """Records that the other side lacks or holds differently, and keys whose records the sender
     wants.
@@ -158,6 +161,8 @@ class KeysCompared(Wire, frozen=True, tag=58):
     them."""
     registers: Annotated[tuple[WireKey, ...], Meta(max_length=config.EXCHANGE_KEYS_MAX)] = ()
     """Keys whose registers differ, or of which one side has none. Registers are not merged."""
+    only_leaves: Count = 0
+    """If their rows were too large for one turn: how many of the first leaves this is about."""
 
 
 class ExchangeDone(Wire, frozen=True, tag=59):

@@ -44,7 +44,8 @@ class Evictor:
         """Database -> how often the store had got rows outside a turn when its last scan began."""
         self._due: dict[bytes, Millis] = {}
         """Candidate -> when this node evicts it, unless another owner has."""
-        self._evicting: set[bytes] = set()
+        self._evicting: dict[bytes, int] = {}
+        """Key whose eviction is under way -> its bytes."""
 
     def on_written(self, registers: Mapping[bytes, bytes]) -> None:
         """Count the registers of a turn."""
@@ -80,10 +81,12 @@ class Evictor:
         if local.standing.refusal or (candidates and not local.caches.are_current()):
             return
         self._due = {key: self._due.get(key) or now + self._wait_ms(key) for key in candidates}
+        room = config.BACKGROUND_BYTES_MAX - sum(self._evicting.values())
         for key, due in self._due.items():
-            if len(self._evicting) == config.EVICTIONS_AT_ONCE:
+            if len(self._evicting) == config.EVICTIONS_AT_ONCE or room <= 0:
                 break
             if due <= now and key not in self._evicting:
+                room -= self.usage[split_key(key)[0]].values[key]
                 self._tasks.start(self._evict(key), of_transaction=False)
 
     def _count(self, db: int) -> None:
@@ -136,14 +139,14 @@ class Evictor:
         version = decode_stored_record(register[HEAD_BYTES:])[0]
         args = version_token(version.time, exists=True), _DELETE
         rid = self._tasks.rids.next()
-        self._evicting.add(key)
+        self._evicting[key] = len(key) + len(register)
         (answer,) = yield [Put(rid, key, None, DEFAULT, STRONG, 0, function=b"kv:exec", args=args)]
         if not isinstance(answer, Written):
             yield self._tasks.sleep(config.EVICTION_WAIT_MS)
         elif unpack_reply(answer.reply) == (1,):
             usage.evictions += 1
             local.counters["evicted"] += 1
-        self._evicting.remove(key)
+        del self._evicting[key]
         if key in usage.values:
             usage.values.move_to_end(key)
 

@@ -61,6 +61,7 @@ class CacheUsage:
         """The oldest keys, as many as have to go."""
         room = budget * config.CACHE_EVICT_SHARE - self.tombstone_bytes
         excess = self.value_bytes - max(room, budget * config.CACHE_VALUES_SHARE_MIN)
+        excess = min(excess, config.EVICTION_CANDIDATE_BYTES)
         keys: list[bytes] = []
         for key, size in self.values.items():
             if excess <= 0 or len(keys) == config.EVICTION_CANDIDATES:

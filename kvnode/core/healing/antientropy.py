@@ -41,7 +41,7 @@ import msgspec
 from kvnode import config
 from kvnode.core.healing.agreement import Agreement
 from kvnode.core.healing.exchange import PREFIX_BYTES, Exchange, Pair, Totals
-from kvnode.core.healing.leaflist import leaf_list
+from kvnode.core.healing.leaflist import leaf_list, split_leaves
 from kvnode.core.healing.throttle import Throttle
 from kvnode.core.state.budget import Background
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
@@ -262,7 +262,7 @@ class AntiEntropy:
             listed = leaf_list(self._local.store, leaves, exchange.after)
         except Unreadable:
             return self._fail(exchange, "the keys of a leaf cannot be read here")
-        del exchange.leaves[: len(listed.spans)]
+        _, exchange.leaves = split_leaves(exchange.leaves, sum(span.size for span in listed.spans))
         exchange.asked, exchange.until = listed.spans, listed.until
         exchange.registers = exchange.registers or bool(listed.registers)
         exchange.keys_compared += len(listed.dots) + len(listed.registers)
@@ -291,6 +291,10 @@ class AntiEntropy:
             return
         exchange.step = "records"
         exchange.again = told.again
+        if told.only_leaves and not (exchange.after or exchange.until):
+            compared, rest = split_leaves(exchange.asked, told.only_leaves)
+            exchange.asked = tuple(compared)
+            exchange.leaves[:0] = rest
         wanted = set(told.wanted)
         exchange.keys_compared += sum(
             row.key not in wanted for row in told.rows

@@ -123,5 +123,6 @@ class Sent(Struct, frozen=True, gc=False):
     to: NodeId
     key: bytes
     digest: bytes
+    size: int
     handed: bool = False
     """Whether it goes to another node that will keep it, not to an owner."""

@@ -344,11 +344,17 @@ class Hints:
 
     def _deliver(self, owner: NodeId, kept: HintQueue, now: Millis) -> None:
         local = self._local
+        under_way = sum(sent.size for sent in self._sent.values() if sent.owner == owner)
+        room = config.BACKGROUND_BYTES_MAX - under_way
         while kept.queue and kept.allowance >= 1 and kept.in_flight < config.HINTS_IN_FLIGHT:
+            if room <= 0:
+                return
             key = kept.queue.popleft()
             hint = kept.hints.get(key)
             if hint is None:
                 continue
+            size = len(hint.held.blob)
+            room -= size
             to, handed = self._target(owner, key, hint), False
             if to is None and local.me in local.routes.leaving:
                 to, handed = self._stand_in(key), True
@@ -364,7 +370,7 @@ class Hints:
             kept.in_flight += 1
             rid = self._rids.next()
             self._sent[rid] = Sent(
-                owner=owner, to=to, key=key, digest=hint.held.digest, handed=handed
+                owner=owner, to=to, key=key, digest=hint.held.digest, size=size, handed=handed
             )
             self._overdue.append((now + config.HINT_RETRY_MS, rid))
             epoch, blob, until = local.routes.epoch_of(key), hint.held.blob, local.until(to)

@@ -6,14 +6,14 @@ keys, with the key where that part ends. Never: sends anything.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.healing.exchange import within
 from kvnode.core.values.hashtree import Span
-from kvnode.core.values.marks import MARK_BYTES, accepted_in
+from kvnode.core.values.marks import MARK_BYTES, LeafRows
 from kvnode.core.values.store import Store
 from kvnode.core.values.versions import Held
 from kvnode.protocol.messages import Accepting, Dots
@@ -38,6 +38,39 @@ class LeafList(Struct, gc=False):
         return 8 * len(self.spans) + versions + registers
 
 
+def read_leaves(
+    store: Store, spans: Sequence[Span], *, whole: bool
+) -> Iterator[tuple[Span, LeafRows]]:
+    """The rows of each span, as far as one turn may read. So the last span may be cut short, unless they
+    are needed `whole`. Raises `Unreadable`.
+    """
+    room = config.BACKGROUND_BYTES_MAX
+    for span in spans:
+        rows = LeafRows([], [])
+        for leaf in store.tree.held_in(span):
+            found = LeafRows(store.leaf(leaf), store.registers_in(leaf))
+            rows.records.extend(found.records)
+            rows.registers.extend(found.registers)
+            room -= found.size
+            if room <= 0 and not whole:
+                yield Span(span.start, leaf + 1 - span.start), rows
+                return
+        yield span, rows
+
+
+def split_leaves(spans: Sequence[Span], count: int) -> tuple[list[Span], list[Span]]:
+    """The first so many leaves of these spans, and the others."""
+    first = []
+    for place, (start, size) in enumerate(spans):
+        if count < size:
+            if count:
+                first.append(Span(start, count))
+            return first, [Span(start + count, size - count), *spans[place + 1 :]]
+        first.append(Span(start, size))
+        count -= size
+    return first, []
+
+
 def leaf_list(store: Store, leaves: Sequence[Span], after: bytes) -> LeafList:
     """List the first of these leaves, as many as fit. Raises `Unreadable`.
 
@@ -47,10 +80,9 @@ def leaf_list(store: Store, leaves: Sequence[Span], after: bytes) -> LeafList:
     dots: list[Dots] = []
     registers: list[Accepting] = []
     until = b""
-    for span in leaves:
-        held_in = store.tree.held_in(span)
-        held: Entries = [entry for leaf in held_in for entry in store.leaf(leaf)]
-        kept = [Accepting(key, ballot) for key, ballot in accepted_in(store, held_in)]
+    for span, rows in read_leaves(store, leaves, whole=bool(after)):
+        held = rows.records
+        kept = [Accepting(key, ballot) for key, ballot in rows.accepted()]
         in_parts = bool(after) or max(len(held), len(kept)) > config.EXCHANGE_KEYS_MAX
         if in_parts:
             if spans:

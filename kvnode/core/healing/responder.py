@@ -13,12 +13,14 @@ from itertools import islice
 from typing import Protocol
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.healing.exchange import PREFIX_BYTES, Pair, within
+from kvnode.core.healing.leaflist import read_leaves
 from kvnode.core.state.local import Local
-from kvnode.core.values.hashtree import Span, span_of
-from kvnode.core.values.marks import accepted_in
+from kvnode.core.values.hashtree import Span, leaf_of, span_of
+from kvnode.core.values.marks import LeafRows
 from kvnode.core.values.store import Unreadable
 from kvnode.protocol.messages import (
     Branches,
@@ -30,6 +32,7 @@ from kvnode.protocol.messages import (
     Row,
     TreeCompared,
 )
+from kvnode.protocol.repair import SHORT_ANSWERS_PROTOCOL
 from kvnode.protocol.replication import BUSY, UNREADABLE
 from kvnode.protocol.ring import Partition
 from kvnode.protocol.types import Ballot, Millis, NodeId, WallMillis
@@ -150,17 +153,27 @@ class Responder:
         spans = [Span(*where) for where in ask.spans]
         if not all(span.is_small_part_of(root) for span in spans):
             return self._local.ignore("exchange_leaf")
+        whole = bool(ask.after or ask.until) or self._local.protocol < SHORT_ANSWERS_PROTOCOL
+        try:
+            read = list(read_leaves(self._local.store, spans, whole=whole))
+        except Unreadable:
+            return self._outbox.send(sender, ReplicaRefused(ask.rid, UNREADABLE))
+        only_leaves = 0
+        if (covered := [span for span, _ in read]) != spans:
+            ask = _about_only(ask, covered)
+            only_leaves = sum(span.size for span in covered)
+        return self._compare_rows(sender, ask, [rows for _, rows in read], only_leaves)
+
+    def _compare_rows(
+        self, sender: NodeId, ask: CompareKeys, own: list[LeafRows], only_leaves: int
+    ) -> None:
+        partition = Partition(ask.partition)
         theirs = {dots.key: dots.digest for dots in ask.dots}
         rows: list[Row] = []
         wanted: list[bytes] = []
         size, kept_back = 0, False
-        store = self._local.store
-        try:
-            leaves = [leaf for span in spans for leaf in store.tree.held_in(span)]
-            ours = [entry for leaf in leaves for entry in store.leaf(leaf)]
-            accepted = dict(accepted_in(store, leaves))
-        except Unreadable:
-            return self._outbox.send(sender, ReplicaRefused(ask.rid, UNREADABLE))
+        ours = [entry for each in own for entry in each.records]
+        accepted = {key: ballot for each in own for key, ballot in each.accepted()}
         if ask.after or ask.until:
             ours = [entry for entry in ours if within(entry[0], ask.after, ask.until)]
             accepted = {
@@ -201,9 +214,9 @@ class Responder:
                 wanted=tuple(wanted),
                 again=again,
                 registers=registers,
+                only_leaves=only_leaves,
             ),
         )
-        return None
 
     def _other_registers(
         self, theirs: dict[bytes, Ballot], ours: dict[bytes, Ballot], partition: Partition
@@ -226,3 +239,13 @@ class Responder:
         if not self.answering(partition, sender):  # else the exchange of a third owner goes on
             self._last.pop(partition, None)
         return self._note((partition, sender), known.began, known.since, alike=not known.registers)
+
+
+def _about_only(ask: CompareKeys, spans: list[Span]) -> CompareKeys:
+    """The same question, without the keys of other leaves."""
+    leaves = {leaf for start, size in spans for leaf in range(start, start + size)}
+    return replace(
+        ask,
+        dots=tuple(each for each in ask.dots if leaf_of(each.key) in leaves),
+        registers=tuple(each for each in ask.registers if leaf_of(each.key) in leaves),
+    )

@@ -2,7 +2,7 @@
 
 Promises: about once in `scrub_interval_ms` every leaf is read and compared with the hash tree. A leaf
 with a damaged row is visited again until it has none. Both go on after a restart. Sound rows are shown to
-the reapers. Never: looks at more than a few leaves a tick; makes the tree fit its rows without
+the reapers. Never: looks at more than a few leaves or megabytes a tick; makes the tree fit its rows without
 declaring a loss. Input: RunScrub, ticks.
 """
 
@@ -82,6 +82,8 @@ class Scrubber:
         self._old_rows = OldRows(local, self._damaged_keys)
         self._rebuilds = -1
         self._told = "", ""
+        self._room = 0
+        """The bytes that this tick may still read. Large leaves leave a debt for the next ones."""
 
     def on_run(self, client: Address, order: RunScrub) -> None:
         """Check some leaves, or begin a pass that does not wait."""
@@ -112,6 +114,7 @@ class Scrubber:
             self._reached = self._saved_at = now
             self._told = "", ""
             local.damage.noticed.update(each_leaf(decode_leaves(local.store.fact(DAMAGED_LEAVES))))
+        self._room = min(self._room, 0) + config.BACKGROUND_BYTES_MAX
         if self._damaged or local.damage.noticed:
             self._visit_damaged(now)
         self._old_rows.on_tick(now)
@@ -142,11 +145,14 @@ class Scrubber:
         end = min(LEAVES, start + due)
         used = merge(store.tree.held_from(start, end), store.register_leaves(start, end))
         leaves = [leaf for leaf, _ in islice(groupby(used), config.SCRUB_LEAVES)]
-        for leaf in leaves:
-            self._unsaved = True
-            self._visit(leaf)
         if len(leaves) == config.SCRUB_LEAVES:
             end = leaves[-1] + 1
+        for leaf in leaves:
+            if self._room <= 0:
+                end = leaf
+                break
+            self._unsaved = True
+            self._visit(leaf)
         self._reached = min(now, max(self._reached + (end - start) * leaf_ms, now - 1_000))
         self._pass.leaf = end % LEAVES
         if end == LEAVES and self._pass.ordered:
@@ -159,7 +165,7 @@ class Scrubber:
             self._damaged.setdefault(leaf, DamagedLeaf(now))
         noticed.clear()
         for leaf, known in list(islice(self._damaged.items(), config.SCRUB_LEAVES)):
-            if known.next_visit <= now:
+            if known.next_visit <= now and self._room > 0:
                 known.next_visit = now + config.SCRUB_AGAIN_MS
                 self._damaged[leaf] = self._damaged.pop(leaf)
                 self._visit(leaf)
@@ -171,6 +177,7 @@ class Scrubber:
         except Unreadable:
             local.counters["unreadable_leaves"] += 1
             return
+        self._room -= rows.size
         partition = leaf // SLOT_LEAVES >> local.routes.shift
         held_here = local.routes.holds(partition)  # else the cleanup drops its rows
         damaged = set()

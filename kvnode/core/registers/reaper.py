@@ -142,8 +142,9 @@ class RegisterReaper:
             local, registers=True, read=local.store.register, size=len, visit=self._pass
         )
         self._soon = DueSoon()
-        self._expiring: dict[bytes, Millis] = {}
-        """Key whose deletion was proposed -> when that round is over at the latest."""
+        self._expiring: dict[bytes, tuple[Millis, int]] = {}
+        """Key whose deletion was proposed -> when that round is over at the latest, and its bytes."""
+        self._expiring_bytes = 0
         self._unnoted: deque[tuple[Millis, int]] = deque()
         """When so many further keys of `Outbox.new_registers` are to be noted, the oldest first."""
         self._counted = 0
@@ -197,7 +198,7 @@ class RegisterReaper:
         elif chore is Chore.REAP:
             self._bury(key, decode_register(kept).accepted)
         elif due <= self._local.expires_by and self._is_first_in_reach(key):
-            return self._begin_expiry(key)
+            return self._begin_expiry(key, len(kept))
         return True
 
     def _note(self, key: bytes, kept: bytes, due: WallMillis, chore: Chore) -> None:
@@ -234,16 +235,19 @@ class RegisterReaper:
             if not again:
                 sweep.note(kept, due)
 
-    def _begin_expiry(self, key: bytes) -> bool:
+    def _begin_expiry(self, key: bytes, size: int) -> bool:
         """Have the deletion of an expired value chosen. False if too many are under way."""
         if key not in self._expiring:
+            if self._expiring_bytes >= config.BACKGROUND_BYTES_MAX:
+                return False
             limited = self._local.budget.limited
             places = config.EXPIRIES_AT_ONCE if limited else config.EXPIRIES_AT_ONCE_IDLE
             if len(self._expiring) >= places:
                 if self._earned < 1:
                     return False
                 self._earned -= 1
-            self._expiring[key] = self._local.now + self._local.settings.deadline_ms
+            self._expiring[key] = self._local.now + self._local.settings.deadline_ms, size
+            self._expiring_bytes += size
             self._expire(key)
         return True
 
@@ -278,8 +282,11 @@ class RegisterReaper:
         noted = self._note_commits(now)
         self._visit_due(config.DUE_SOON_ROWS + config.SWEEP_ROWS_PER_WRITE * noted)
         self._sweep.on_tick(now)
-        while self._burials and next(iter(self._burials.values())).due <= now:
-            self._ask(self._burials.popitem(last=False)[1])
+        room = config.BACKGROUND_BYTES_MAX
+        while room > 0 and self._burials and next(iter(self._burials.values())).due <= now:
+            key, burial = self._burials.popitem(last=False)
+            room -= len(key) + config.SWEEP_ROW_BYTES
+            self._ask(burial)
 
     def _due_of(self, key: bytes, kept: bytes) -> tuple[WallMillis, Chore]:
         return due_at(kept, self._local.caches.grace_ms(key))
@@ -287,10 +294,11 @@ class RegisterReaper:
     def _end_expiries(self, now: Millis) -> None:
         """Free the places of the expiries that are over, or whose value has been replaced."""
         written, wall = self._outbox.new_registers, self._local.cluster_wall
-        for key, end in list(self._expiring.items()):
+        for key, (end, size) in list(self._expiring.items()):
             due, chore = self._due_of(key, written[key]) if key in written else (0, Chore.EXPIRE)
             if end <= now or chore is not Chore.EXPIRE or due > wall:
                 del self._expiring[key]
+                self._expiring_bytes -= size
                 if chore is Chore.REAP:
                     self._local.counters["registers_expired"] += 1
 

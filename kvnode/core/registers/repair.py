@@ -23,6 +23,7 @@ from kvnode.core.registers.round import Round, own_read
 from kvnode.core.state.budget import Background
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.local import Local
+from kvnode.core.state.unseen import unseen_bytes
 from kvnode.core.values.consensus import pack_ballot
 from kvnode.protocol.types import NO_BALLOT, Ballot, Millis, NodeId
 
@@ -43,6 +44,8 @@ class RegisterRepair:
         self._waiting: dict[bytes, tuple[Millis, Ballot]] = {}
         """Key -> when it is looked at, and a ballot that the repair must be above, because an owner
         is known to have promised it. A read would not show it if it is a floor."""
+        self._sizes: dict[bytes, int] = {}
+        """Key -> about the bytes that its repair moves, while that is under way."""
 
     def want(self, key: bytes, above: Ballot = NO_BALLOT) -> None:
         """An exchange found that this register is another one elsewhere."""
@@ -74,8 +77,15 @@ class RegisterRepair:
         keys = [key for key, (due, _) in self._waiting.items() if due <= now]
         if not keys or not local.budget.admits(Background.REPAIR):
             return
-        under_way = sum(operation.thorough for operation in self._rounds())
-        for key in keys[: max(0, config.REGISTER_REPAIRS_MAX - under_way)]:
+        under_way = [operation.ask.key for operation in self._rounds() if operation.thorough]
+        self._sizes = {key: self._sizes.get(key, 0) for key in under_way}
+        room = config.BACKGROUND_BYTES_MAX - sum(self._sizes.values())
+        for key in keys[: max(0, config.REGISTER_REPAIRS_MAX - len(under_way))]:
+            if room <= 0:
+                break
+            (own,) = local.outbox.registers_of((key,))
+            self._sizes[key] = max(len(own or b""), unseen_bytes(local, key))
+            room -= self._sizes[key]
             one = own_read(local, key, min(4 * config.REGISTER_STEP_MS, config.BALLOT_LIFE_MS))
             one.thorough, one.highest = True, pack_ballot(self._waiting.pop(key)[1])
             # One that moves is brought to one by its rounds, or once it is there.

@@ -26,6 +26,7 @@ from kvnode.core.requests.quorum import GetQuorum
 from kvnode.core.requests.rules import anew
 from kvnode.core.state.local import Local
 from kvnode.core.state.members import Inquiry
+from kvnode.core.state.unseen import unseen_bytes
 from kvnode.core.values.damage import LOST_LEAVES
 from kvnode.core.values.store import GONE, Unreadable
 from kvnode.core.values.versions import ABSENT, NEVER, Held, merge_held
@@ -82,6 +83,8 @@ class Healer:
             self._wait_for_waiver(key)
         if key in self._healing or not peers or len(self._healing) >= config.HEALING_MAX:
             return
+        if len(self._healing) * unseen_bytes(self._local, key) >= config.BACKGROUND_BYTES_MAX:
+            return  # the scrubber comes back to it
         if not self._healing and key not in self._stuck:
             text = f"key {key_text(key)} fails its checksum; fetching it from replicas"
             self._local.event("unreadable", text)

@@ -20,6 +20,7 @@ floors.py      below which ballot a partition takes nothing for a register that 
 budget.py      shares the time that clients leave among the background tasks
 intake.py      stores row files, for transfers and restores
 spans.py       this node's page of a span of keys, with its tombstones apart
+unseen.py      the size that is assumed of a row until it is fetched
 caches.py      which databases are caches
 sweep.py       finds the rows that are due to expire or to be reaped
 duesoon.py     the registers that are due within a minute, by key

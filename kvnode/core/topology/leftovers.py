@@ -21,6 +21,7 @@ from kvnode.core.state.budget import Background
 from kvnode.core.state.local import Local
 from kvnode.core.values.hashtree import span_of
 from kvnode.core.values.store import Unreadable
+from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import Partition, majority
 from kvnode.protocol.types import Millis, NodeId
 
@@ -188,13 +189,13 @@ class Leftovers:
 
     def _drop_of(self, left: Leftover, room: int) -> int:
         """Drop up to `room` leaves of a leftover, and return how many. Each counts once for each of
-        its keys.
+        its keys. Large rows use up the room at once.
         """
         assert not self._local.routes.holds(left.partition)  # these would be the only copy here
         store, outbox = self._local.store, self._outbox
         span = span_of(left.partition, self._local.routes.ring.q)
         end = span.start + span.size
-        done = 0
+        done = size = 0
         for leaf in store.tree.held_from(left.dropping, end):
             done += 1
             try:
@@ -206,13 +207,16 @@ class Leftovers:
             if not keys:
                 self._local.damage.noticed.add(leaf)  # the tree has a row that the index hides
             for key in keys:
-                if _has(store.get, key):
+                if record_bytes := _bytes_of(store.get, key):
                     outbox.erase(key)
                     self._erased = True
-                if _has(store.register, key):
+                if register_bytes := _bytes_of(store.register, key):
                     outbox.keep_register(key, b"")
                     self._erased = True
+                size += record_bytes + register_bytes
             left.dropping = leaf + 1
+            if size >= config.BACKGROUND_BYTES_MAX:
+                return max(done, room)
             if done >= room:
                 return done
         if not done or not store.tree.holds(span):
@@ -225,9 +229,10 @@ class Leftovers:
         return done
 
 
-def _has(read: Callable[[bytes], object], key: bytes) -> bool:
-    """Whether a key has such a row, damaged or not."""
+def _bytes_of(read: Callable[[bytes], Held | bytes | None], key: bytes) -> int:
+    """About the size of a key's row; 0 only if it has none, not even a damaged one."""
     try:
-        return bool(read(key))
+        row = read(key)
     except Unreadable:
-        return True
+        return 1
+    return 1 + len(row.blob) if isinstance(row, Held) else len(row or b"")

@@ -8,7 +8,7 @@ Never: gives a register the mark that a record of versions could have.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from hashlib import blake2b
 from operator import itemgetter
@@ -18,7 +18,7 @@ from msgspec import Struct
 from kvnode.core.values.consensus import ACCEPTED, VALUED, PackedBallot, decode_register, expiry_of
 from kvnode.core.values.hashtree import contribution
 from kvnode.core.values.store import HOLE as HOLE_BYTE
-from kvnode.core.values.store import Store, is_hole
+from kvnode.core.values.store import is_hole
 from kvnode.core.values.versions import ABSENT, Held
 from kvnode.protocol.types import NO_BALLOT, Ballot, WallMillis
 
@@ -66,6 +66,20 @@ class LeafRows(Struct, frozen=True):
         """Key and digest of each row that can be read, as `leaf_hash` takes them."""
         entries = [(key, held.digest) for key, held in self.records if held is not None]
         return entries + [(key, weigh(row).mark) for key, row in self.registers if row is not None]
+
+    @property
+    def size(self) -> int:
+        """The bytes of the rows that can be read."""
+        records = sum(len(held.blob) for _, held in self.records if held is not None)
+        return records + sum(len(row) for _, row in self.registers if row is not None)
+
+    def accepted(self) -> Iterator[tuple[bytes, Ballot]]:
+        """The registers that accepted a value: key and ballot. Damaged ones are left out."""
+        for key, register in self.registers:
+            if register is None or is_hole(register):
+                continue
+            if (accepted := decode_register(register).accepted) != NO_BALLOT:
+                yield key, accepted
 
     def damaged(self) -> list[tuple[bytes, bool]]:
         """The key of each other row, and whether it is a register."""
@@ -125,17 +139,3 @@ def counted(key: bytes, kept: Weight | Held) -> int:
     has no value.
     """
     return len(key) + kept.live_bytes if kept.live_bytes else 0
-
-
-def accepted_in(store: Store, leaves: Iterable[int]) -> Iterator[tuple[bytes, Ballot]]:
-    """The registers in these leaves that accepted a value: key and ballot. Damaged ones are left
-    out.
-
-    Raises `Unreadable` if not even the keys of a leaf can be read.
-    """
-    for leaf in leaves:
-        for key, register in store.registers_in(leaf):
-            if register is None or is_hole(register):
-                continue
-            if (accepted := decode_register(register).accepted) != NO_BALLOT:
-                yield key, accepted

@@ -86,7 +86,7 @@ def test_an_eviction_spares_a_value_that_was_written_meanwhile(monkeypatch) -> N
         for requests in steps:
             yield evictor._tasks.sleep(3_000)
             yield requests
-            return evictor._evicting.remove(key)
+            return evictor._evicting.pop(key)
 
     monkeypatch.setattr(Evictor, "_evict", delayed)
     fill(world, 8)

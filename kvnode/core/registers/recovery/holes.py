@@ -24,6 +24,7 @@ from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.floors import floor_of
 from kvnode.core.state.local import Local
 from kvnode.core.state.members import Inquiry
+from kvnode.core.state.unseen import unseen_bytes
 from kvnode.core.values.consensus import (
     EMPTY,
     Register,
@@ -110,7 +111,12 @@ class Holes:
         if not self._holes:
             return
         due = [key for key, hole in self._holes.items() if hole.due <= now]
+        asked = [key for key, hole in self._holes.items() if hole.due == NO_TIMER]
+        room = config.BACKGROUND_BYTES_MAX - sum(unseen_bytes(self._local, key) for key in asked)
         for key in due[: config.REGISTER_REPAIRS_MAX]:
+            if room <= 0:
+                break
+            room -= unseen_bytes(self._local, key)
             self._ask(key, self._holes[key])
 
     def _ask(self, key: bytes, hole: Hole) -> None:
