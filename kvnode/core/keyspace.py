@@ -33,6 +33,7 @@ from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import as_read, held_of, with_register
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put
 from kvnode.protocol.redis.databases import split_key
+from kvnode.protocol.redis.pages import is_readable_while_locked
 from kvnode.protocol.requests import EVENTUAL_KEY, in_strong
 from kvnode.protocol.types import EVENTUAL, Address, Millis, Record
 
@@ -55,7 +56,7 @@ class Keyspace:
             if not register or local.standing.refusal:
                 return False  # the reader or the writer refuses it, as any other key
             locked = isinstance(ask, Get) and register[0].intent is not None
-            if ask.follow or locked:
+            if ask.follow or (locked and not is_readable_while_locked(ask.key, register[0])):
                 self._begin(client, in_strong(ask))
             elif isinstance(ask, Get):
                 self._show(client, ask, register)

@@ -17,7 +17,7 @@ from kvnode import config
 from kvnode.protocol.notifications import Publication
 from kvnode.protocol.redis.databases import Database
 from kvnode.protocol.rules import EpochRule, Role, Rules
-from kvnode.protocol.types import STRONG, WireKey
+from kvnode.protocol.types import DEFAULT, STRONG, WireKey
 from kvnode.protocol.wire import Blob, Count, Rid, Wire
 
 HOLD, COMMIT, ABORT, RELEASE = b"tx:hold", b"tx:commit", b"tx:abort", b"tx:release"
@@ -82,8 +82,18 @@ class Transact(Wire, frozen=True, tag=35):
     """Published after the commit. Their numbers of receivers follow the replies of the steps."""
     grouped: bool = False
     """The steps are separate commands, which are sent again in smaller groups if they need much memory."""
+    read_mode: Annotated[int, Meta(ge=0, le=2)] = STRONG
+    r: int = DEFAULT
+    """For a single step that reads one key: the mode and the quorum of that read."""
 
     mode: ClassVar[int] = STRONG
+
+    @property
+    def reads_weakly(self) -> bool:
+        """Whether `read_mode` applies, and is not `strong`."""
+        if self.read_mode == STRONG or self.watched or len(self.steps) != 1:
+            return False
+        return not self.steps[0].more
 
     @property
     def key(self) -> bytes:

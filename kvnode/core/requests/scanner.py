@@ -31,9 +31,10 @@ from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held, as_read, held_of, merge_held, with_register
 from kvnode.protocol.messages import Error, Failed, ReplicaScanned, Row, Scan, Scanned, ScanReplica
 from kvnode.protocol.redis.databases import MARK, STORED, client_key, scan_range, split_key
+from kvnode.protocol.redis.pages import is_readable_while_locked
 from kvnode.protocol.replication import UNREADABLE
 from kvnode.protocol.ring import majority
-from kvnode.protocol.types import ALL, Address, Millis, NodeId, Record, decode_record
+from kvnode.protocol.types import ALL, Address, Millis, NodeId, Record, Version, decode_record
 
 SettleRows = Callable[
     [Address, Scanned, dict[bytes, Record], Callable[[Scanned], Scanned], Millis], None
@@ -208,6 +209,13 @@ class Scanner:
                 )
         return ""
 
+    def _waits_for_lock(self, ask: Scan, key: bytes, version: Version) -> bool:
+        if version.intent is None or version.intent.committed:
+            return False
+        routes = self._local.routes
+        majority = _reads_majority(ask.r, routes.owners[routes.partition(key)])
+        return majority or not is_readable_while_locked(key, version)
+
     def _merge(self, page: ScanPage) -> tuple[Scanned, dict[bytes, Record]]:
         routes = self._local.routes
         told = with_tombstones(page.told, doubtful_tombstones(routes, page.told))
@@ -234,7 +242,7 @@ class Scanner:
         for key, held in registers.items():
             if not bound or key <= bound:
                 if key in unchosen or any(
-                    v.intent and not v.intent.committed for v in held.record()
+                    v.intent and self._waits_for_lock(page.ask, key, v) for v in held.record()
                 ):
                     beside = as_read(records.get(key), wall)
                     locked[key] = decode_record(beside) if beside else ()

@@ -116,7 +116,7 @@ class Transactions:
 
     def _expects_pages(self, ask: Transact, functions: set[bytes]) -> bool:
         known, hinted = self._local.functions, self._local.paged_keys.hinted
-        if not functions.isdisjoint(known.paged):
+        if ask.reads_weakly or not functions.isdisjoint(known.paged):
             return True
         return bool(hinted) and any(
             step.function in known.on_elements and not hinted.isdisjoint((step.key, *step.more))

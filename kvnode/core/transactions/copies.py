@@ -1,4 +1,4 @@
-"""Where a coordinator gets values and pages: from its own store, or by strong gets.
+"""Where a coordinator gets values and pages: from its own store, or by gets.
 
 Promises: a page is returned only if it has the digest that was asked for. Never: takes any other own
 copy for more than a guess: it may be stale, or never be chosen.
@@ -19,7 +19,14 @@ from kvnode.core.values.store import HOLE, Unreadable
 from kvnode.protocol.messages import Error, Failed, Get, Got
 from kvnode.protocol.redis.pages import digest_of_page
 from kvnode.protocol.transactions import KEYS_CHANGING
-from kvnode.protocol.types import DEFAULT, STRONG, Version, decode_record, decode_stored_record
+from kvnode.protocol.types import (
+    DEFAULT,
+    EVENTUAL,
+    STRONG,
+    Version,
+    decode_record,
+    decode_stored_record,
+)
 
 STALE_HEAD = Failed(0, 0, Error.OVERLOADED, KEYS_CHANGING)
 """A page is not the one that its head names. Mostly the collection has changed since."""
@@ -53,19 +60,17 @@ class Copies:
         return Content(None, cas=version.time) if ended else content_of(version)
 
     def own_page(self, key: bytes, digest: bytes) -> bytes | None:
-        """A page from this node's store. Until its release, a new one is in the intent."""
+        """A page from this node's store."""
         version = self.own_version(key)
-        if version is None:
-            return None
-        write = version.intent.write if version.intent is not None else None
-        for page in (write[0] if write else None, version.value):
-            if page is not None and digest_of_page(page) == digest:
-                return page
-        return None
+        return None if version is None else _page_in(version, digest)
 
     def get(self, key: bytes, timeout: int, *, follow: bool = True) -> Steps[Content | Failed]:
         """What a key holds now."""
-        (answer,) = yield [Get(self._rids.next(), key, DEFAULT, STRONG, timeout, follow=follow)]
+        return self.read(Get(self._rids.next(), key, DEFAULT, STRONG, timeout, follow=follow))
+
+    def read(self, request: Get) -> Steps[Content | Failed]:
+        """What a get of any mode finds."""
+        (answer,) = yield [request]
         if isinstance(answer, Failed):
             return Failed(0, 0, answer.error, answer.message, answer.hint)
         assert isinstance(answer, Got)
@@ -75,9 +80,10 @@ class Copies:
         self, wanted: Mapping[bytes, bytes], pages: dict[bytes, bytes]
     ) -> Steps[Failed | None]:
         """Add the pages with these keys and digests to `pages`, by digest."""
+        yield from self._from_one_owner(wanted, pages)
         requests = []
         for key, digest in wanted.items():
-            if page := self.own_page(key, digest):
+            if page := pages.get(digest) or self.own_page(key, digest):
                 pages[digest] = page
             else:
                 rid = self._rids.next()
@@ -93,3 +99,28 @@ class Copies:
             else:
                 failure = STALE_HEAD
         return failure
+
+    def _from_one_owner(
+        self, wanted: Mapping[bytes, bytes], pages: dict[bytes, bytes]
+    ) -> Steps[None]:
+        """Ask for one copy of each page that this node does not own. That needs no majority."""
+        keys = [key for key in wanted if not self._local.routes.holds_all((key,))]
+        if not keys:
+            return
+        requests = [
+            Get(self._rids.next(), key, 1, EVENTUAL, config.FRONT_TIMEOUT_MS) for key in keys
+        ]
+        for key, answer in zip(keys, (yield requests), strict=True):
+            if not isinstance(answer, Got) or not answer.record:
+                continue
+            if page := _page_in(decode_record(answer.record)[0], wanted[key]):
+                pages[wanted[key]] = page
+
+
+def _page_in(version: Version, digest: bytes) -> bytes | None:
+    """The page with this digest. Until its release, a new one is in the intent."""
+    write = version.intent.write if version.intent is not None else None
+    for page in (write[0] if write else None, version.value):
+        if page is not None and digest_of_page(page) == digest:
+            return page
+    return None

@@ -2,6 +2,8 @@
 
 Promises: the replies are those of the moment at which the heads were read, however long the pages
 take. Never: locks a key, unless pages keep changing before they are fetched.
+
+A read in a weaker mode takes one owner's head. It needs a majority only if that head's pages are not found.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from kvnode.core.tasks.scheduler import Coroutine
 from kvnode.core.transactions.copies import STALE_HEAD
 from kvnode.core.transactions.evaluator import Batch, Evaluator
 from kvnode.core.transactions.locking import MoreKeys, reply_of
-from kvnode.protocol.messages import Failed
+from kvnode.protocol.messages import Failed, Get
 from kvnode.protocol.transactions import KeyStep, Transact
 
 VERSION = b"kv:version"
@@ -32,8 +34,12 @@ class PagedReads:
 
     def read(self, batch: Batch, keys: list[bytes]) -> Coroutine[Reply | Failed]:
         """Carry out a batch of one. Ends with its packed replies, or `STALE_HEAD` if it needs locks."""
-        for _ in range(config.PAGED_READS_MAX):
-            contents = yield from self._at_one_moment(batch.requests[0][1], keys)
+        request = batch.requests[0][1]
+        for attempt in range(config.PAGED_READS_MAX):
+            if attempt == 0 and request.reads_weakly:
+                contents = yield from self._weakly(request, keys[0])
+            else:
+                contents = yield from self._at_one_moment(request, keys)
             if not isinstance(contents, dict):
                 return contents
             evaluated = yield from self._evaluator.evaluate(batch, contents)
@@ -41,6 +47,13 @@ class PagedReads:
             if evaluated is not STALE_HEAD:
                 return evaluated if isinstance(evaluated, Failed) else evaluated[0]
         return STALE_HEAD
+
+    def _weakly(
+        self, request: Transact, key: bytes
+    ) -> Coroutine[dict[bytes, Content] | Reply | Failed]:
+        get = Get(self._rids.next(), key, request.r, request.read_mode, request.timeout_ms)
+        content = yield from self._evaluator.copies.read(get)
+        return content if isinstance(content, Failed) else {key: content}
 
     def _at_one_moment(
         self, request: Transact, keys: list[bytes]

@@ -16,8 +16,8 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.functions import Problem
 from kvnode.core.functions.packing import unpack_reply
-from kvnode.core.functions.paged.entries import opened
-from kvnode.core.functions.paged.reader import DAMAGED, PageReader
+from kvnode.core.functions.paged.reader import DAMAGED
+from kvnode.core.functions.paged.whole import fits_one_value
 from kvnode.core.functions.stored import content_of
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Sends
@@ -28,7 +28,7 @@ from kvnode.core.transactions.locking import MoreKeys
 from kvnode.protocol.counts import DOOR_PREFIX
 from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
 from kvnode.protocol.redis.databases import client_key
-from kvnode.protocol.redis.kinds import HEAD, STREAM
+from kvnode.protocol.redis.kinds import HEAD
 from kvnode.protocol.redis.pages import (
     NO_SINGLE_VALUE,
     Head,
@@ -158,9 +158,8 @@ class WholeValues:
         kind = kind_of(version.meta)
         name = client_key(head.key)[:128].decode("utf-8", "replace")
         text = f"{name!r} holds a {describe(kind, head)}, {NO_SINGLE_VALUE}"
-        size = opened(kind ^ HEAD, head, PageReader({})).least_plain_bytes
         too_large = Failed(0, 0, Error.INVALID, text, HINT)
-        if kind == HEAD | STREAM or size > config.PAIR_BYTES_CEILING:
+        if not fits_one_value(version, config.PAIR_BYTES_CEILING):
             return too_large
         request = Transact(0, (KeyStep(head.key, b"kv:read"),), 0)
         batch = Batch([(self._local.me, request)], has_scripts=False, pages=pages)

@@ -30,6 +30,7 @@ from kvnode import config
 from kvnode.core.functions import Content, Problem, Reply, Simple
 from kvnode.core.functions.content import refused_read, wants_pages
 from kvnode.core.functions.packing import unpack_reply
+from kvnode.core.functions.paged.whole import fits_one_value
 from kvnode.core.functions.registry import Functions
 from kvnode.core.functions.replies import BUDGET_SETTING
 from kvnode.core.functions.stored import content_of
@@ -49,7 +50,7 @@ from kvnode.protocol import messages as m
 from kvnode.protocol.notifications import Disconnected, DoorReply, DoorRequest, Gap, Push
 from kvnode.protocol.redis.databases import STORED, are_usual, key_problem
 from kvnode.protocol.redis.kinds import kind_name
-from kvnode.protocol.redis.pages import without_heads
+from kvnode.protocol.redis.pages import head_of, without_heads
 from kvnode.protocol.redis.patterns import matches, prefix_of
 from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.transactions import TOO_LARGE_TRANSACTION, KeyStep
@@ -173,6 +174,10 @@ class Desk:
             if asked is None:
                 self._hear_unasked(message)
                 continue
+            question = asked[0]
+            siblings = type(question) is Ask and type(message) is m.Got
+            if siblings and self._ask_for_whole_value(message, question, wall):  # type: ignore[arg-type]
+                continue
             reply = self._heard(message, *asked, wall)
             if reply is ASK_AGAIN:
                 self._held.append(self._as_transaction(rid, cast("Run", asked[0])))
@@ -271,6 +276,8 @@ class Desk:
             reply = shown(question, message, wall, self._functions)
         elif type(message) is not m.Written:
             reply = self._reply(message, question, wall)
+        elif type(question) is Ask:
+            reply = with_whole_value(reply, unpack_reply(message.reply))
         elif message.reply:
             reply = unpack_reply(message.reply)
             if as_transaction and type(reply) is tuple:
@@ -402,8 +409,17 @@ class Desk:
 
     def _as_transaction(self, rid: int, run: Run) -> m.Transact:
         self._asked[rid] = (run, AS_TRANSACTION)
-        step = KeyStep(run.key, run.function, run.args)
-        return m.Transact(rid, (step,), config.FRONT_TIMEOUT_MS, db=STORED)
+        return transaction_of(rid, run)
+
+    def _ask_for_whole_value(self, got: m.Got, question: Ask, wall: WallMillis) -> bool:
+        """Read the collection whose head is among the siblings of a key, if that fits a pair."""
+        versions = alive_in(got.record, wall)
+        if not any(fits_one_value(version, self.largest_pair_bytes()) for version in versions):
+            return False
+        others = tuple(None if head_of(version) else version.value for version in versions)
+        self._asked[got.rid] = (question, others)
+        self._held.append(transaction_of(got.rid, Run(question.args[0], b"kv:read", (), EVENTUAL)))
+        return True
 
     def _transact(self, rid: int, together: Together) -> ToNode | Reply:
         """The same for several functions at one moment."""
@@ -519,6 +535,25 @@ class Desk:
         if walk.shuffled:
             self._rng.shuffle(found)
         return (last if told.more else b"", tuple(found))
+
+
+def transaction_of(rid: int, run: Run) -> m.Transact:
+    """A run as a transaction, which can use pages."""
+    step = KeyStep(run.key, run.function, run.args)
+    timeout = config.FRONT_TIMEOUT_MS
+    return m.Transact(rid, (step,), timeout, db=STORED, read_mode=run.mode, r=run.quorums.r)
+
+
+def with_whole_value(siblings: Reply, read: Reply) -> Reply:
+    """Siblings, with the value that `kv:read` has found in place of the None among them."""
+    assert isinstance(siblings, tuple)
+    match read:
+        case ((value, _, _, _),):
+            values = [value if sibling is None else sibling for sibling in siblings]
+            return tuple(each for each in values if each is not None)
+        case (problem,):
+            return problem
+    return read
 
 
 def no_key(key: bytes) -> Problem | None:

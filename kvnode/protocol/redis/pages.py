@@ -128,6 +128,17 @@ def head_of(version: Version) -> Head | None:
     return unpack_head(kind_of(version.meta), version.value)
 
 
+def is_readable_while_locked(key: bytes, version: Version) -> bool:
+    """Whether one copy of a locked register is enough for a weak read, as it is without a lock.
+
+    A page is checked by its digest. A head with its own commit record waits for no other key.
+    """
+    if key.startswith(PAGES_HEADER):
+        return True
+    is_head = kind_of(version.meta) in HEAD_KINDS
+    return is_head and version.intent is not None and version.intent.first == key
+
+
 def size_in(head: bytes) -> int:
     """The bytes of all entries of a collection, by the value of its head."""
     return int.from_bytes(head[_SIZE])

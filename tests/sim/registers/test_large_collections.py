@@ -111,6 +111,53 @@ def test_a_watch_sees_a_change_in_a_page() -> None:
     assert replies[-1] is None
 
 
+def leave_one_owner(world: World) -> str:
+    last, *others = world.owners("q")
+    world.crash(*others)
+    world.run(3_000)
+    return last
+
+
+@pytest.mark.parametrize("mode", ["eventual", "quorum"])
+def test_a_weak_read_needs_one_owner_at_any_node(mode) -> None:
+    world = tiny_world(5)
+    for line in (PUSH, "LSET q 0 job000"):
+        ask(world, "n1", line)
+    world.run(100)
+    assert pages(world)
+    for via in (leave_one_owner(world), world.stranger("q")):
+        whole = pack_collection(JOBS)
+        assert ask(world, via, f"KV.MODE {mode}", READ)[1] == JOBS
+        assert world.wait(world.get("q", via, mode=mode)).values == [whole]
+        assert "CLUSTERDOWN" in str(ask(world, via, READ))
+
+
+@pytest.mark.parametrize("committed", [False, True])
+def test_a_weak_read_is_served_if_the_majority_is_lost_in_the_middle_of_a_write(committed) -> None:
+    world = with_queue(5)
+    last, writer, _ = world.owners("q")
+    copies = Copies(world.node(last).local, None)
+    send(world.node(writer).door.connect(), "LSET q 30 JOB030")
+    while not ((intent := copies.own_version(b"q").intent) and intent.committed == committed):
+        world.run(0.1)
+    leave_one_owner(world)
+    assert copies.own_version(b"q").intent is not None
+    expected = b"JOB030" if copies.own_version(b"q").intent.committed else b"job030"
+    for via in (last, world.stranger("q")):
+        assert ask(world, via, "KV.MODE eventual", "LINDEX q 30")[1] == expected
+        (row,) = world.ask(via, m.Scan(1, b"", b"q", 1, 1, 2_000)).rows
+        assert expected in row.record
+
+
+def test_a_weak_read_of_a_head_whose_pages_have_changed_takes_the_chosen_head() -> None:
+    world = with_queue()
+    old = world.disk("n3").kept_registers[b"q"]
+    ask(world, "n1", "LSET q 30 JOB030")
+    world.run(100)
+    world.disk("n3").write_registers({b"q": old})
+    assert ask(world, "n3", "KV.MODE eventual", "LINDEX q 30")[1] == b"JOB030"
+
+
 def test_a_stale_page_is_never_the_answer() -> None:
     world = with_queue()
     old = {key: world.disk("n3").kept_registers[key] for key in pages(world)}

@@ -7,5 +7,6 @@ views.py     such a collection as the list or dict that commands expect
 balance.py   splits and merges what has changed, so that it fits pages
 writing.py   the head and the pages that a changed collection writes
 paging.py    when a collection gets pages; the steps of a transaction
+whole.py     which collections a client may get as one value
 parts.py     functions that read and write a collection in parts, for export and import
 """
