@@ -1,0 +1,114 @@
+"""The programs of `programs.py` see the same on the last release and on this checkout.
+
+`KV_RELEASE=0.4.0` compares with that release instead.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from tests.ops.builds import COMMITS, LAST_RELEASE, TODAY, Build, released
+
+
+class Difference(NamedTuple):
+    """An intended change of behaviour."""
+
+    releases: tuple[str, ...]
+    """Those that behave otherwise."""
+    steps: str
+    today: str
+    """Patterns for the names of the steps, and for their results on this checkout."""
+    why: str
+
+
+AS_WITH_ALL_UP = "the result of the same step while all nodes are up"
+INTENDED = (
+    Difference(
+        ("0.4.0", "0.5.0"),
+        "one_paused: lock: .*",
+        "Conflict, applied: no",
+        "a failed condition is certain beside a paused node",
+    ),
+    Difference(
+        ("0.5.0",),
+        r".* KV\.SIBLINGS hash",
+        r".*00xxx.*",
+        "a collection is shown as its value, with or without pages",
+    ),
+    Difference(
+        ("0.5.0",),
+        r"two_down: collection_reads: (eventual|quorum) SUNION set none",
+        "ClusterDownError: r=2",
+        "only the missing key needs a second owner",
+    ),
+    Difference(
+        ("0.5.0",),
+        r"two_down: collection_reads: (eventual|quorum) [HLSZ].*",
+        AS_WITH_ALL_UP,
+        "pages need no majority in the weaker modes",
+    ),
+    Difference(
+        ("0.4.0",),
+        "(?!two_down).* MEMORY USAGE hash",
+        r"5\d{4}",
+        "entries in pages take a little more room",
+    ),
+)
+
+
+def results_on(build: Build) -> dict[str, str]:
+    command = [*build.wrap, sys.executable, str(Path(__file__).with_name("programs.py"))]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=400)
+    assert done.returncode == 0, f"{build.version}: {done.stderr}"
+    output = json.loads(done.stdout)
+    assert output["nodes"] == [build.version]
+    assert Path(output["client"]).is_relative_to(build.source)
+    return dict(output["results"])
+
+
+def surprises(old: dict[str, str], new: dict[str, str], intended: list[Difference]) -> list[str]:
+    """The results that are not as expected, and the intended differences that did not show."""
+    assert old.keys() == new.keys()
+    found, shown = [], set()
+    for step, result in new.items():
+        difference = next((each for each in intended if re.fullmatch(each.steps, step)), None)
+        if difference is None:
+            expected = re.escape(old[step])
+        elif difference.today == AS_WITH_ALL_UP:
+            expected = re.escape(old["all_up:" + step.partition(":")[2]])
+        else:
+            expected = difference.today
+        if not re.fullmatch(expected, result):
+            found.append(f"{step}: was {old[step]}, is {result}")
+        if result != old[step]:
+            shown.add(difference)
+    return found + [f"no step shows that {each.why}" for each in intended if each not in shown]
+
+
+def test_programs_see_what_they_saw_on_the_last_release(tmp_path: Path) -> None:
+    version = os.environ.get("KV_RELEASE", LAST_RELEASE)
+    assert version in COMMITS, f"KV_RELEASE must be one of {', '.join(COMMITS)}"
+    release = released(tmp_path, version)
+    if release is None:
+        pytest.skip("needs the history of the repository")
+    with ThreadPoolExecutor() as pool:
+        old, new = pool.map(results_on, (release, TODAY))
+    found = surprises(old, new, [each for each in INTENDED if version in each.releases])
+    assert not found, "\n".join(found)
+
+
+def test_a_difference_passes_only_as_it_is_listed() -> None:
+    listed = [Difference((), "get", "2", "it counts")]
+    assert not surprises({"get": "1"}, {"get": "2"}, listed)
+    assert surprises({"get": "1"}, {"get": "2"}, []) == ["get: was 1, is 2"]
+    assert surprises({"get": "1"}, {"get": "3"}, listed) == ["get: was 1, is 3"]
+    assert surprises({"get": "2"}, {"get": "2"}, listed) == ["no step shows that it counts"]
