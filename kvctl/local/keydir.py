@@ -124,9 +124,9 @@ class KeyDirectory:
         """Take an identity off the list, and delete its files here. Raises `NoSuchObject`."""
         with self._locked():
             self.named(name)
-            lines = self.list_file.read_bytes().split(b"\n")
+            lines = self.list_file.read_bytes().splitlines(keepends=True)
             kept = (line for line in lines if words_of(line)[:1] != [name])
-            _replace(self.list_file, b"\n".join(kept), 0o644)
+            _replace(self.list_file, b"".join(kept), 0o644)
             self._delete_secrets(name)
 
     def add_password(self, name: str) -> Principal:
@@ -221,12 +221,13 @@ class KeyDirectory:
         raise Conflict(f"the next step for the cluster's key is {due}, not {step}", hint)
 
     def _replace_line(self, identity: Principal) -> None:
-        lines = self.list_file.read_bytes().split(b"\n")
+        lines = self.list_file.read_bytes().splitlines(keepends=True)
         for number, line in enumerate(lines):
             if words_of(line)[:1] == [identity.name]:
                 _, mark, comment = line.partition(b"#")
-                lines[number] = identity.line.encode() + b" " * len(mark) + mark + comment
-        _replace(self.list_file, b"\n".join(lines), 0o644)
+                line_end = line[len(line.rstrip(b"\r\n")) :]
+                lines[number] = identity.line.encode() + (b" #" + comment if mark else line_end)
+        _replace(self.list_file, b"".join(lines), 0o644)
 
     def _text_without_conflict(self, name: str, cert: bytes) -> bytes:
         """The text of the list, to which this identity can be added. Raises `Conflict`."""

@@ -120,11 +120,14 @@ def parse_identities(text: bytes) -> Identities:
         raise AuthProblem("it begins with a byte order mark: save it as UTF-8 without one")
     identities = []
     first_at: dict[tuple[str, str | bytes], int] = {}
-    for number, line in enumerate(text.split(b"\n"), 1):
+    for number, line in enumerate(text.splitlines(), 1):
         words = words_of(line)
         if not words:
             continue
         try:
+            if any("\xc2\xa0" in word for word in words):
+                raise AuthProblem("it has a no-break space: use an ordinary one")
+            _check_comment(line)
             identity = _identity(words)
         except AuthProblem as problem:
             raise AuthProblem(f"line {number}: {problem}") from None
@@ -139,6 +142,19 @@ def parse_identities(text: bytes) -> Identities:
 def words_of(line: bytes) -> list[str]:
     """The words of a line, without its comment. The first one is the name."""
     return [word.decode("latin-1") for word in line.partition(b"#")[0].split()]
+
+
+def _check_comment(line: bytes) -> None:
+    """Refuse a `#` inside a word, unless it cannot be part of that word and hides no field."""
+    before, mark, comment = line.partition(b"#")
+    if not mark or before[-1:].isspace():
+        return
+    kind = words_of(before)[-1].partition("=")[0]
+    hides_field = any(f"{field}=".encode() in comment for field in CREDENTIALS + SCOPE_FIELDS)
+    if hides_field or kind not in (*CREDENTIALS, "db"):
+        raise AuthProblem(
+            "a # is inside a word: no name or prefix may have one, and a comment needs a space before it"
+        )
 
 
 def _identity(words: list[str]) -> Principal:

@@ -9,6 +9,7 @@ from random import Random
 import msgspec
 import pytest
 
+from kvctl.local.keydir import KeyDirectory
 from kvnode import config
 from kvnode.auth.identities import AuthProblem, parse_identities
 from kvnode.auth.keyfile import CurveKey, new_secret, public_of, read_identities, read_key
@@ -38,6 +39,11 @@ def test_a_list_has_names_roles_credentials_and_comments() -> None:
         ("bob read hunter2", "expected key="),
         ("bob read cert=é", "cert= must be base64"),
         (f"bob node password={'0' * 64}", "a key and nothing else"),
+        ("bob read cert=YXBw channels=socket.io#/chat#", "a # is inside a word"),
+        ("bob read cert=YXBw tables=a#b", "a # is inside a word"),
+        ("bob read cert=YXBw#hunter2 db=1", "a # is inside a word"),
+        ("bob\xa0read cert=YXBw", "no-break space"),
+        ("bob#2 read cert=YXBw", "a # is inside a word"),
         (f"bob admin {KEY}", "this key stands in line 1 already"),
         (f"ann read password={'0' * 64}", "this name stands in line 1 already"),
     ],
@@ -46,6 +52,23 @@ def test_a_wrong_line_is_named_and_not_repeated(line: str, why: str) -> None:
     with pytest.raises(AuthProblem, match=f"^line 2: .*{why}") as raised:
         parse_identities(f"ann read {KEY}\n{line}\n".encode())
     assert "hunter2" not in str(raised.value)
+
+
+def test_a_comment_may_touch_a_credential() -> None:
+    assert parse_identities(f"ann read {KEY}# since May".encode()).by_key[USERS[Role.READ]]
+
+
+@pytest.mark.parametrize("end", [b"\n", b"\r\n", b"\r"])
+def test_a_list_is_read_and_edited_with_any_line_ends(tmp_path: Path, end: bytes) -> None:
+    keys = KeyDirectory(tmp_path / "keys")
+    for name in "ann", "bob", "eve":
+        keys.add(name, Role.READ)
+    keys.list_file.write_bytes(keys.list_file.read_bytes().replace(b"\n", end))
+    keys.add_password("ann")
+    keys.remove("bob")
+    keys.add("joe", Role.READ)
+    listed = read_identities(keys.list_file).by_name
+    assert list(listed) == ["ann", "eve", "joe"] and listed["ann"].password
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

@@ -12,10 +12,11 @@ except by an `up`, `down --wipe` or `config` command that is typed into it.
 from __future__ import annotations
 
 import copy
+import re
 import shlex
 import sys
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -36,11 +37,25 @@ if TYPE_CHECKING:
 
 ENDS = ("exit", "quit")
 """The words that end the shell, as Ctrl-D does."""
+_LINE = re.compile(
+    r"""[ \t]* \# [^\r]*                # a comment
+    | (?: '[^']*' | "(?:\\.|[^"\\])*"    # or quoted text,
+        | \\. | [^\r] )++               # escaped and other characters
+    """,
+    re.VERBOSE | re.DOTALL,
+)
 
 
 def register(app: typer.Typer) -> None:
     """Add this command."""
     command(app, Changes(host=True, terminal=True))(shell)
+
+
+def _script_lines(source: Iterable[str]) -> Iterator[str]:
+    """The lines of a script. A bare CR ends one too, unless it is quoted."""
+    for text in source:
+        for match in _LINE.finditer(text):
+            yield match[0]
 
 
 def shell(ctl: Ctl) -> None:
@@ -138,7 +153,7 @@ class Lines:
     def run_all(self, source: Iterable[str]) -> int:
         """Run every line. Returns the exit code of the last one that failed, or 0."""
         code = 0
-        for line in source:
+        for line in _script_lines(source):
             words = self.split(line)
             if words[:1] and words[0] in ENDS:
                 break

@@ -71,7 +71,7 @@ def fuzz_identities(rng: Random, rounds: int) -> None:
         for _ in range(rng.randint(1, 3)):
             at = rng.randrange(len(text))
             text[at : at + rng.randint(0, 3)] = rng.choice(
-                [rng.randbytes(1), b"", b" ", b"\n", b"#"]
+                [rng.randbytes(1), b"", b" ", b"\n", b"\r", b"#"]
             )
         try:
             taken = parse_identities(bytes(text))
@@ -79,6 +79,7 @@ def fuzz_identities(rng: Random, rounds: int) -> None:
             continue
         again = "\n".join(identity.line for identity in taken.by_name.values())
         assert parse_identities(again.encode()).by_name == taken.by_name, text
+        assert parse_identities(bytes(text).replace(b"\n", b"\r")).by_name == taken.by_name, text
         for role, user in USERS.items():
             assert user not in taken.by_key or taken.by_key[user].role == role, text
 

@@ -198,3 +198,11 @@ def test_keys_says_that_a_pattern_was_taken_as_a_prefix(three: Kvctl) -> None:
     assert (ran.code, ran.text) == (0, "") and "scan --match" in ran.errors
     assert three("keys", "pattern:*").errors == ""
     assert three("scan", "--match", "*ern:[0-9]", "--keys-only").text == "pattern:1\n"
+
+
+def test_a_bare_cr_ends_a_line_of_a_script_unless_it_is_quoted(three: Kvctl) -> None:
+    script = b"# Ann's\rput cr:1 'a\rb'\rput cr:2 c#d\r\nput cr:3 \"e\rf\"\rdelete cr:0\rget cr:2\r"
+    ran = three("shell", stdin=script)
+    assert ran.code == 0, ran.errors
+    values = [three("get", f"cr:{number}").out.rstrip(b"\n") for number in (1, 2, 3)]
+    assert values == [b"a\rb", b"c#d", b"e\rf"]
