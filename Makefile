@@ -47,6 +47,10 @@ test-live: setup  ## break and change clusters of real nodes
 test-all: setup  ## run every case and more seeds: up to an hour
 	TEST_ALL=1 KVSIM_SEEDS=1..125 KVSIM_STRONG=1..50 KVSIM_REAPING=4..6 BABBLE=1..6 $(PYTEST) -n 2
 
+# A minute of the cases that only test-all runs, drawn from the commit's hash (or FOR=TEXT).
+test-share: setup
+	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -p tests.harness.share --timeout 600 -rfEp --share=$(or $(FOR),$$(git rev-parse HEAD))
+
 # Every lab of `kvctl learn` on real nodes: about two minutes.
 test-labs: setup
 	TEST_ALL=1 $(PYTEST) --dist load --maxschedchunk 1 -n 4 tests/live/test_labs.py

@@ -3,7 +3,8 @@
     python -m bench.counts [--small] [--check | --record NAME] [--source DIR] [ROW ...]
 
 `counts.json` has the records of each interpreter, oldest first. `--check` fails if a row needs over 5 %
-more than in the latest one. `--source` counts the nodes of another checkout.
+more than in the latest one. For an interpreter without a record it also counts the commit that made the
+latest record, and compares with that. `--source` counts the nodes of another checkout.
 """
 
 from __future__ import annotations
@@ -65,12 +66,12 @@ def interpreter() -> str:
     return f"CPython {platform.python_version()} {platform.machine()} {build:08x}"
 
 
-def count(size: Size, source: Path) -> tuple[Counts, Counts]:
+def count(size: Size, source: Path, harness: Path = HERE) -> tuple[Counts, Counts]:
     """Run the rows under valgrind, and those of `series.py`."""
     with tempfile.TemporaryDirectory() as directory:
         home = Path(directory)
         (home / "kvnode").symlink_to(source.resolve() / "kvnode")
-        (home / "bench").symlink_to(HERE)
+        (home / "bench").symlink_to(harness)
         subprocess.run(
             ["cc", "-shared", "-fPIC", "-o", home / "m.so", HERE / "marks.c"], check=True
         )
@@ -87,6 +88,24 @@ def count(size: Size, source: Path) -> tuple[Counts, Counts]:
         series = subprocess.check_output([sys.executable, "-m", "bench.series"], cwd=home)
     counts = {run["row"]: per_request(run, parts, size.keys) for run in map(json.loads, lines)}
     return counts, json.loads(series)
+
+
+def count_recorded_commit(size: Size) -> Counts:
+    """Count the commit that last changed the records, with this interpreter."""
+
+    def git(*words: str) -> bytes:
+        return subprocess.check_output(["git", *words], cwd=HERE.parent)
+
+    if not (HERE.parent / ".git").exists() or b"true" in git(
+        "rev-parse", "--is-shallow-repository"
+    ):
+        sys.exit(f"{interpreter()} has no record, so --check needs the repository's whole history")
+    commit = git("log", "-1", "--format=%h", "--", str(RECORDS)).decode().strip()
+    print(f"{interpreter()} has no record: comparing with commit {commit}.")
+    with tempfile.TemporaryDirectory() as directory:
+        archive = git("archive", commit, "kvnode", "bench")
+        subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
+        return count(size, Path(directory), Path(directory, "bench"))[0]
 
 
 def part_in(dump: Path) -> tuple[str, int]:
@@ -116,8 +135,9 @@ def per_request(run: dict[str, Any], parts: dict[str, int], keys: int) -> list[f
 
 
 def regressions(counts: Counts, latest: Counts, columns: dict[str, float]) -> list[str]:
-    """The rows that need more of anything than the record allows."""
-    return [
+    """The rows that need more of anything than the record allows, or that it lacks."""
+    unrecorded = [f"{row}: the latest record lacks it" for row in counts if row not in latest]
+    return unrecorded + [
         f"{row}: {now} {column}, and {then} in the record"
         for row in counts.keys() & latest.keys()
         for column, now, then in zip(columns, counts[row], latest[row], strict=True)
@@ -161,6 +181,8 @@ def main() -> None:
             records.setdefault(options.record, {}).update(results)
         elif records:
             worse += regressions(results, next(reversed(records.values())), columns)
+        elif options.check:
+            worse += regressions(results, count_recorded_commit(size), columns)
         else:
             print(f"{interpreter()} has no record to compare with.")
     if options.small or options.rows or options.source != HERE.parent:

@@ -125,9 +125,7 @@ def parse_identities(text: bytes) -> Identities:
         if not words:
             continue
         try:
-            if any("\xc2\xa0" in word for word in words):
-                raise AuthProblem("it has a no-break space: use an ordinary one")
-            _check_comment(line)
+            _check_separators(line)
             identity = _identity(words)
         except AuthProblem as problem:
             raise AuthProblem(f"line {number}: {problem}") from None
@@ -144,9 +142,11 @@ def words_of(line: bytes) -> list[str]:
     return [word.decode("latin-1") for word in line.partition(b"#")[0].split()]
 
 
-def _check_comment(line: bytes) -> None:
+def _check_separators(line: bytes) -> None:
     """Refuse a `#` inside a word, unless it cannot be part of that word and hides no field."""
     before, mark, comment = line.partition(b"#")
+    if "\N{NO-BREAK SPACE}".encode() in before:
+        raise AuthProblem("it has a no-break space: use an ordinary one")
     if not mark or before[-1:].isspace():
         return
     kind = words_of(before)[-1].partition("=")[0]

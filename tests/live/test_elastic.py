@@ -4,6 +4,7 @@ nothing.
 
 from __future__ import annotations
 
+import socket
 import threading
 from collections.abc import Iterator
 from pathlib import Path
@@ -153,7 +154,7 @@ def test_a_node_that_was_killed_is_replaced_by_a_new_one(cluster: Processes) -> 
     [
         ("n2", (), "n2 is a member already"),
         ("n9", ("--cluster", "other"), "of cluster 'local', not 'other'"),
-        ("n9", ("--join", "127.0.0.1:1"), "no node of a cluster answers there"),
+        ("n9", ("--join", "{unused}"), "no node of a cluster answers there"),
     ],
 )
 def test_who_cannot_stand_outside_is_told_why(
@@ -163,13 +164,13 @@ def test_who_cannot_stand_outside_is_told_why(
     code 1.
     """
     cluster.found(2)
-    operator = Operator(cluster.addresses["n1"])
-    operator.status()
-    operator.close()
     if name in cluster.running:
         cluster.running[f"the first {name}"] = cluster.running[name]
-    process = cluster.join(name, "--data", str(cluster.path / "elsewhere"), *flags)
-    assert process.wait(40) == 1
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        words = [flag.format(unused=f"127.0.0.1:{unused.getsockname()[1]}") for flag in flags]
+        process = cluster.join(name, "--data", str(cluster.path / "elsewhere"), *words)
+        assert process.wait(40) == 1
     told = [line for line in cluster.log(name).splitlines() if says in line]
     assert len(told) == 1, cluster.log(
         name

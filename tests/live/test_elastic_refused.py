@@ -247,6 +247,11 @@ def test_a_removed_node_that_comes_back_with_its_old_data_serves_nobody(
     """A snapshot of before it left: it is told by the first that hears it, ends, and brings nothing
     back.
     """
+    if "n5" not in members(four):  # the tests that add it have not run
+        for command in "node add n5", "cluster join n5", "cluster plan", "cluster commit":
+            assert four(*command.split()).code == 0
+        assert four("wait", "ring-ready", "--timeout", "60s").code == 0
+    others = set(members(four)) - {"n5"}
     with client(four) as kv:
         kv.put("gone", b"x", w="all")
     data, address = four.home / "clusters" / "local" / "n5" / "data", addresses(four)["n5"]
@@ -287,7 +292,7 @@ def test_a_removed_node_that_comes_back_with_its_old_data_serves_nobody(
         assert "never returns" in (ran.stdout + ran.stderr).strip().splitlines()[-1]
     with client(four) as kv, pytest.raises(NotFound):
         kv.get("gone", mode="quorum")
-    assert set(members(four)) == {"n1", "n2", "n3"}
+    assert set(members(four)) == others
     all_there(four)
     check = four("check")
     assert check.code == 0, check.text

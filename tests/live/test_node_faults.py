@@ -17,7 +17,6 @@ import pytest
 
 from kvctl import Client
 from kvctl.client.errors import Indeterminate, Invalid, Refused, Unavailable
-from kvctl.client.items import NotFound
 from kvctl.facts.faults import Told
 from kvctl.operate import nodefaults
 from kvnode.protocol.faults import Fault, SetFault
@@ -39,6 +38,14 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Three nodes that let themselves be broken."""
     with Cluster(tmp_path_factory.mktemp("faults"), 3, "-q", "16", "--allow-faults") as nodes:
         yield nodes
+
+
+@pytest.fixture(scope="module", autouse=True)
+def acknowledged(cluster: Cluster) -> dict[str, bytes]:
+    """The values that must outlast all faults. Tests add those that they write during one."""
+    with cluster.client(ANSWER_S) as kv:
+        kv.put("before", b"any fault", w=3)
+    return {"before": b"any fault"}
 
 
 @pytest.fixture
@@ -170,7 +177,9 @@ def present(kv: Client, key: str) -> int:
     return sum(replica.state == "present" for replica in kv.admin.explain(key).replicas)
 
 
-def test_duplicates_and_disorder_change_nothing(client: Client) -> None:
+def test_duplicates_and_disorder_change_nothing(
+    client: Client, acknowledged: dict[str, bytes]
+) -> None:
     """A node counts once towards W whatever it repeats; one write is one value."""
     for node in (N1, N2, N3):
         inflict(client, "duplicate", node, amount=1.0)
@@ -180,18 +189,22 @@ def test_duplicates_and_disorder_change_nothing(client: Client) -> None:
     written = client.put_many(pairs, w=3)
 
     assert {key: getattr(w, "acked", w) for key, w in written.items()} == dict.fromkeys(pairs, 3)
+    acknowledged.update(pairs)
     for key, value in pairs.items():
         assert [sibling.value for sibling in client.get(key, r=3).siblings] == [value]
     for name in ("fault_duplicated", "fault_reordered"):
         assert sum(count(client, node, name) for node in (N1, N2, N3)) > 0
 
 
-def test_damaged_frames_are_dropped_and_counted(client: Client) -> None:
+def test_damaged_frames_are_dropped_and_counted(
+    client: Client, acknowledged: dict[str, bytes]
+) -> None:
     """Nothing of them is believed: the copy that could not be sent comes later, and is right."""
     before, key = count(client, N2, "dropped_malformed"), key_of(client, N1, "corrupt")
     inflict(client, "corrupt", N1, N2, amount=1.0)
 
     assert client.put(key, b"right", w=2).acked >= 2
+    acknowledged[key] = b"right"
 
     until(lambda: count(client, N2, "dropped_malformed") > before, "n2 counts them")
     nodefaults.heal(client, "", ANSWER_S)
@@ -250,7 +263,7 @@ def test_a_skewed_clock_is_told_and_comes_back(client: Client) -> None:
 
 @pytest.mark.parametrize("kind", ["full-disk", "fail-fsync"])
 def test_a_disk_that_fails_stops_the_node_as_a_real_one_does(
-    cluster: Cluster, client: Client, kind: str
+    cluster: Cluster, client: Client, kind: str, acknowledged: dict[str, bytes]
 ) -> None:
     """At the next write, exit 1, with a word of why; started again it has what it acknowledged."""
     key, kept = key_of(client, N1, kind), key_of(client, N3, kind)
@@ -262,6 +275,7 @@ def test_a_disk_that_fails_stops_the_node_as_a_real_one_does(
     assert cluster.processes[N3].wait(20) == 1
     assert "injected" in cluster.log(N3).splitlines()[-1]
     assert client.put(key, b"v2", w=2).acked >= 2
+    acknowledged.update({key: b"v2", kept: b"kept"})
     cluster.start(N3)
     cluster.wait_up()
     assert faults(client).each() == []
@@ -383,10 +397,7 @@ def test_jitter_goes_with_delay_alone(cluster: Cluster) -> None:
         assert b"--jitter is for `fault delay`" in ran.err
 
 
-def test_nothing_was_lost_on_the_way(client: Client) -> None:
+def test_nothing_was_lost_on_the_way(client: Client, acknowledged: dict[str, bytes]) -> None:
     """After all of this every key reads the same from everyone."""
-    for key in ("twice:0", key_of(client, N1, "corrupt"), key_of(client, N1, "full-disk")):
-        try:
-            assert len(client.get(key, r=3).siblings) == 1
-        except NotFound:
-            pytest.skip("run alone")
+    for key, value in acknowledged.items():
+        assert [sibling.value for sibling in client.get(key, r=3).siblings] == [value], key

@@ -123,7 +123,7 @@ BUGS = {
     ),
     "one owner is enough for a quorum write": (
         "core/requests/rules.py",
-        '    need, problem = _resolve(asked, owners, "w")\n    if not problem and mode == QUORUM',
+        '    need, problem = _resolve(asked, mode, owners, "w")\n    if not problem and mode == QUORUM',
         '    need, problem = 1, ""\n    if not mode',
         "quorum",
         "other",
@@ -190,6 +190,12 @@ def test_a_real_cluster_is_broken_as_a_simulated_one_is_and_keeps_its_promises(
     )
     assert not of(home)
     assert not list(home.iterdir())
+
+
+@pytest.mark.parametrize("bug", BUGS)
+def test_each_bug_can_be_planted(bug: str) -> None:
+    file, text, *_ = BUGS[bug]
+    assert (Path(kvnode.__file__).parent / file).read_text().count(text) == 1
 
 
 @pytest.fixture(params=some(BUGS, "the later record wins"))

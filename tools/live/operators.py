@@ -16,6 +16,7 @@ from typing import TypeVar
 
 import zmq
 
+from kvctl import Client, KvError
 from kvnode.protocol import messages as m
 from kvnode.protocol.codec import (
     CLIENT,
@@ -31,6 +32,7 @@ from tools.live.warm import Started, start_node
 from tools.live.watching import eventually
 
 M = TypeVar("M")
+FOUNDING_S = 60
 
 
 class Processes:
@@ -45,7 +47,7 @@ class Processes:
         self._config.write_text(settings)
 
     def found(self, count: int, q: int = 64, wrap: Sequence[str] = ()) -> None:
-        """A cluster of so many, n1 first."""
+        """A cluster of so many, n1 first. Returns once every founder answers as a member."""
         addresses = [f"127.0.0.1:{port}" for port in free_ports(count + SPARE)]
         self._spare = addresses[count:]
         self.addresses = {f"n{i + 1}": address for i, address in enumerate(addresses[:count])}
@@ -53,6 +55,14 @@ class Processes:
         for name in self.addresses:
             self._flags[name] = ["--bootstrap", text, "-q", str(q)]
             self.start(name, wrap=wrap)
+        assert eventually(self._founded, FOUNDING_S), self.log("n1")
+
+    def _founded(self) -> bool:
+        try:
+            with Client(self.addresses["n1"]) as client:
+                return all(client.admin.status().reports)
+        except KvError:
+            return False
 
     def join(self, name: str, *flags: str, by: str = "", wrap: Sequence[str] = ()) -> Started:
         """One more, outside."""
@@ -103,8 +113,8 @@ class Operator:
     """Says one thing at a time to one node."""
 
     def __init__(self, address: str) -> None:
-        self._context = zmq.Context()
-        self._socket = self._context.socket(zmq.DEALER)
+        # A context of its own could block the garbage collector if a test fails before `close`.
+        self._socket = zmq.Context.instance().socket(zmq.DEALER)
         self._socket.setsockopt(zmq.LINGER, 0)
         self._socket.connect(f"tcp://{address}")
         self._prefix = encode_greeting(
@@ -173,7 +183,6 @@ class Operator:
     def close(self) -> None:
         """Hang up."""
         self._socket.close(0)
-        self._context.term()
 
 
 def processes(path: Path, settings: str = "") -> Iterator[Processes]:
