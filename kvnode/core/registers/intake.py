@@ -81,10 +81,7 @@ class Intake:
             return Refusal(Error.REFUSED, AFTER_DEADLINE, "")
         if local.standing.refusal:
             return Refusal(Error.REFUSED, local.standing.refusal, "kvctl check")
-        oldest_ms = self._named_ms_max
-        if named and local.caches.budgets and local.caches.has(ask.key):
-            oldest_ms = config.BALLOTS_DEAD_MS  # its write ids are reaped after a short grace
-        if named and (problem := name_problem(ask, local.wall, oldest_ms)):
+        if named and (problem := name_problem(ask, local.wall, self._named_ms_max)):
             return Refusal(Error.REFUSED, problem, "try again: the client learns the time anew")
         return None
 
