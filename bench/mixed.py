@@ -17,12 +17,13 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from bench.features import left_to_seeds, reached
 from bench.replays import REPLAYED, run_campaign
 from bench.variations import report_variations
 from kvctl.scenarios.simulating import Wanted
 from kvctl.scenarios.verdict import Verdict
 from kvnode.sim.cases.case import Case
-from kvnode.sim.cases.variations import ALWAYS_POSSIBLE, WITH_FAULTS
+from kvnode.sim.cases.variations import ALWAYS_POSSIBLE, WHEN_MIXED, WITH_FAULTS
 from kvnode.sim.mixed.features import PAIRS
 from kvnode.sim.world.clock import derive
 
@@ -76,9 +77,8 @@ def main() -> int:
                 flags = f"--copies {wanted.copies} --nodes {verdict.nodes}"
                 print(f"with these copies: python -m bench.mixed 1 {report.seed} {flags}")
         pairs.update(report.pairs.keys())
-        variations.update(report.variations)
+        variations.update(reached(report))
         variations[f"runs on {verdict.nodes} nodes"] += 1
-        variations["regroupings"] += report.changes.get("regroup", 0)
         totals.update(
             passed=int(verdict.passed),
             operations=verdict.judgement.operations,
@@ -88,10 +88,12 @@ def main() -> int:
     print("seeds in which two features met on one key:")
     print(", ".join(f"{pair} {pairs[pair]}" for pair in PAIRS))
     fixed = options.copies or options.nodes
-    expected = [name for name in ALWAYS_POSSIBLE + WITH_FAULTS if not (fixed and "n=" in name)]
+    expected = [
+        name for name in ALWAYS_POSSIBLE + WITH_FAULTS + WHEN_MIXED if not (fixed and "n=" in name)
+    ]
     expected += [f"runs on {size} nodes" for size in sizes]
     if not fixed:
-        expected.append("regroupings")
+        expected += left_to_seeds()
     covered = report_variations(variations, [*expected, REPLAYED], options.count)
     print(
         f"{totals['passed']} of {options.count} seeds pass, with {totals['operations']:,} operations, "

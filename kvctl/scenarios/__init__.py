@@ -9,7 +9,9 @@ machines.py     its processes
 ending.py       waits until it is quiet, and reads what every owner holds
 simulating.py   many seeds in the simulator, on all cores
 sessions.py     the Python client on a simulated cluster
+blocking.py     the same for code that waits for its answers
 tools.py        conversions, backups, restores and scripts on a simulated cluster
+schedule.py     the backup service there
 sandbox.py      a temporary home in which the commands of a demo or a lab run
 verdict.py      the result, as text and as JSON
 """

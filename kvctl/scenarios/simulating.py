@@ -14,11 +14,14 @@ import time
 from collections import deque
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ProcessPoolExecutor
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from msgspec import Struct
 
 from kvctl.local.processes import end_with_parent
 from kvctl.output import suggest
+from kvctl.scenarios.schedule import ScheduledTools
 from kvctl.scenarios.sessions import SimSessions
 from kvctl.scenarios.tools import SimTools
 from kvctl.scenarios.verdict import Verdict
@@ -91,6 +94,9 @@ ENDS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 def run(case: Case, tell: Tell | None = None) -> campaign.CaseReport:
     """Run a case of any clients."""
+    if case.backup_service:
+        with TemporaryDirectory(prefix="kvctl-simulate-") as folder:
+            return run_mixed(case, ScheduledTools(Path(folder)), tell)
     if case.load.speaks == MIXED:
         return run_mixed(case, SimTools(), tell)
     return campaign.run(case, SimSessions, tell)

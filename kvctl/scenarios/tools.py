@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import io
 from collections.abc import Callable, Collection, Generator
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import cache, partial
 from random import Random
 from typing import TYPE_CHECKING
@@ -18,11 +18,21 @@ from msgspec.structs import replace
 from kvctl.backup.chain import BackupChain
 from kvctl.backup.create import ClusterSnapshot
 from kvctl.backup.file import BackupBase, BackupReader, BackupSource, BackupWriter
+from kvctl.backup.merge import KeyMerge, Merged
 from kvctl.backup.restore import RESTORED, plan_restore, restore
 from kvctl.client.admin import conversion
 from kvctl.client.call import Call, Outcome
-from kvctl.client.errors import Indeterminate, Invalid, KvError, Refused, Unavailable, error_of
+from kvctl.client.errors import (
+    Indeterminate,
+    Invalid,
+    KvError,
+    NoEndpoint,
+    Refused,
+    Unavailable,
+    error_of,
+)
 from kvctl.client.session import Session
+from kvctl.scenarios.blocking import SimClient
 from kvctl.scenarios.sessions import SimSessions
 from kvnode.protocol.authors import Author
 from kvnode.protocol.backup.restores import BackupEntry
@@ -31,6 +41,7 @@ from kvnode.protocol.requests import ClientReply, ClientRequest, ClusterReport, 
 from kvnode.protocol.types import NodeId
 from kvnode.sim.mixed.clients import TIMEOUT_MS, Kept, TimedBackup
 from kvnode.sim.world import clients as history
+from kvnode.sim.world.clock import Tenths
 from kvnode.sim.world.world import World
 
 if TYPE_CHECKING:
@@ -164,14 +175,18 @@ class SimTools:
                 opened.append(world.timeline.now)
 
         try:
-            with ClusterSnapshot(SimMembers(world, note)) as snapshot:
-                released = world.timeline.now
-                entries = self._extend(snapshot)
+            entries, released = self._take(SimMembers(world, note))
         except (Unavailable, Refused):
             return None
         except KvError as error:
             raise AssertionError(error.message) from error
         return TimedBackup(entries, opened[-1], released)
+
+    def _take(self, members: SimMembers) -> tuple[list[BackupEntry], Tenths]:
+        """The entries of a new backup, and the latest time of its moment."""
+        with ClusterSnapshot(members) as snapshot:
+            released = members.world.timeline.now
+            return self._extend(snapshot), released
 
     def _extend(self, snapshot: ClusterSnapshot) -> list[BackupEntry]:
         """The entries of the chain with this snapshot, which is then read whole to compare them."""
@@ -190,6 +205,20 @@ class SimTools:
             same = entries == whole or absent != set(snapshot.absent)
             assert same, f"a chain differs from a whole backup in {set(entries) ^ set(whole)}"
         return entries
+
+    def merge(
+        self, world: World, entries: list[BackupEntry], *, overwrite: bool
+    ) -> dict[bytes, bool | None]:
+        with closing(KeyMerge(SimClient(world), None, b"", overwrite=overwrite)) as target:
+            batch = list(filter(target.selects, entries))
+            try:
+                results = target.write(batch, repeated=False) if batch else {}
+            except NoEndpoint:
+                return {}
+        return {
+            key: None if isinstance(result, KvError) else result is Merged.RESTORED
+            for key, result in results.items()
+        }
 
     def restore(self, world: World, entries: list[BackupEntry], rounds: int) -> str:
         sent: list[object] = []

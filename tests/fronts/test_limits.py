@@ -98,7 +98,7 @@ def test_the_limits_of_lua_fail_a_script_and_its_transaction(client):
 def test_an_error_of_redis_fails_only_its_command(client):
     for line in ("INCR set", "LSET long 999 x", "SETBIT text 9000000000 1", "LCS set text"):
         error, count = client.ask("MULTI", line, "INCR n", "EXEC")
-        assert isinstance(error, Exception) and count == 1
+        assert isinstance(error, ErrorReply) and count == 1
         client.ask("DEL n")
     for line in ("INCR set", "NOSUCH", "MULTI"):
         assert error_in(client.ask(f'EVAL "{CALL % "call"}" 0 {line}'))

@@ -137,6 +137,18 @@ def test_each_start_knows_how_the_process_before_has_ended(tmp_path, monkeypatch
     assert [start.last_exit for start in read(archive).starts] == ["first", "failed", "clean"]
 
 
+def test_a_read_too_many_is_refused(tmp_path):
+    hand = Hand()
+    with closing(Transport("n1", 1, "127.0.0.1:0")) as transport:
+        recorder = Recorder(hand.node, transport, [SyncTimer()], Archive(tmp_path, 1))
+        hand.node.begin(hand.node.local.now + 1, T0, 0)
+        for rid in range(config.HISTORY_READS_MAX + 1):
+            recorder.read_history(b"client", AskHistory(rid, 0, 1 << 62))
+        (refusal,) = hand.node.end().sends[b"client"]
+    assert refusal.rid == len(recorder.reads) == config.HISTORY_READS_MAX
+    assert "reads of the history are under way" in refusal.message
+
+
 def test_a_node_starts_and_answers_while_the_disk_of_its_history_hangs(tmp_path, monkeypatch):
     hand, released = Hand(), threading.Event()
     monkeypatch.setattr(Archive, "_record_start", lambda _: released.wait())

@@ -3,6 +3,7 @@
 case.py        a case: clients, faults and changes of shape, with their times
 profiles.py    calm, rough and hostile weather: draws a case from a seed
 variations.py  idle and leaving clients, numbers of copies, early reaping: what else a seed varies
+limits.py      tiny size limits, and scaled bounds of work
 calm.py        the stricter claims on a run in which nothing breaks
 scenario.py    a case that somebody wrote down (TOML)
 campaign.py    runs a case in a simulated world and judges it. Read this first

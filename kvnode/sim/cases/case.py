@@ -158,6 +158,12 @@ class Case(Struct, frozen=True, kw_only=True):
     eager_hedges: bool = False
     short_deadlines: bool = False
     """Whether writes and ballots live for 2 s, so that a run does not idle for a minute after a lost disk."""
+    size_limits: tuple[tuple[str, int], ...] = ()
+    """The limits that are tiny while clients work (`limits.py`)."""
+    backup_service: bool = False
+    """Whether the backups of the mixed workload are those of a schedule."""
+    charges: bool = False
+    """Whether turns take time (`world/costs.py`)."""
 
     @property
     def calm(self) -> bool:

@@ -33,7 +33,7 @@ from kvnode.sim.cases.redis import plan_commands
 from kvnode.sim.cases.tables import plan_calls
 from kvnode.sim.cases.variations import copies_of, vary
 from kvnode.sim.cases.workloads import plan_strikes, plan_transactions
-from kvnode.sim.mixed.plan import RESTORED_FROM_MS, plan_mixed, second_act
+from kvnode.sim.mixed.plan import DURABLE, RESTORED_FROM_MS, plan_mixed, second_act
 from kvnode.sim.world.clock import derive
 from kvnode.sim.world.world import ring_of
 
@@ -179,7 +179,7 @@ def _mixed(case: Case, weather: Profile) -> Case:
     ring = ring_of(case.nodes, case.n, 16)
     ops, faults = plan_mixed(rng, case.load, case.lasts_ms, ring, calm=not weather.kinds)
     if weather.kinds:
-        packets = tuple(op for op in ops if op.commands and op.at_ms < second)
+        packets = tuple(op for op in ops if op.commands and op.at_ms < second and op.key != DURABLE)
         faults += plan_strikes(rng, packets, case.nodes)[:: 1 + case.seed % 3]
         faults += [
             replace(fault, at_ms=second + fault.at_ms // 30, lasts_ms=fault.lasts_ms // 30)

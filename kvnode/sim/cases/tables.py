@@ -30,7 +30,7 @@ from kvnode.protocol.dynamodb.stored import unpack_item, unpack_table
 from kvnode.protocol.dynamodb.values import Attributes
 from kvnode.protocol.messages import Get
 from kvnode.protocol.redis.databases import STORED
-from kvnode.protocol.types import DEFAULT, STRONG
+from kvnode.protocol.types import DEFAULT, STRONG, NodeId
 from kvnode.sim.cases.case import Kind, Load, PlannedOp
 from kvnode.sim.judge.check import Judgement, Violation
 from kvnode.sim.world.clock import tenths
@@ -177,6 +177,13 @@ class TableClients:
                 )
 
         self._sdk.call(operation, TABLE | parameters, via, again)
+
+    def visit(self, node: NodeId) -> None:
+        """Read an item, with a first attempt at this node."""
+        self._planned += 1
+        parameters = TABLE | {"Key": _key("counter"), "ConsistentRead": True}
+        call = self._sdk.call("GetItem", parameters, 0, self._ended, first=node)
+        self._reads.append((call, ["counter"]))
 
     def _ended(self, call: SdkCall) -> None:
         self._planned -= 1

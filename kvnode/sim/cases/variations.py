@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from kvnode.config import Settings
 from kvnode.sim.cases.case import MIXED, Case, Kind, PlannedFault, PlannedOp
+from kvnode.sim.cases.limits import draw_limits, scaled_bounds
 from kvnode.sim.world.clock import derive, tenths
 from kvnode.sim.world.world import World
 
@@ -51,6 +52,15 @@ ALWAYS_POSSIBLE = (
     "reaped records",
     "reaped registers",
 )
+WHEN_MIXED = (
+    "clients at a starting node",
+    "memcached commands",
+    "lowered budgets",
+    "merged keys",
+    "scheduled backups",
+    "expired backups",
+    "nodes whose turns took time",
+)
 WITH_FAULTS = ("clean stops", "retried writes", "runs with few write ids")
 """The names under which reports count what has happened."""
 
@@ -70,6 +80,9 @@ def vary(case: Case, *, faults: bool) -> Case:
     stops = [_stop(rng, case) for _ in range(rng.randrange(3) * hostile_mix)]
     if few_write_ids and case.load.speaks != MIXED:
         case = _with_hot_keys(rng, case)
+    if case.load.speaks == MIXED:
+        case = _with_sizes(derive(case.seed, "sizes"), case)
+        case = replace(case, backup_service=not derive(case.seed, "service").randrange(3))
     return replace(
         case,
         ops=tuple(_with_habits(rng, op) for op in case.ops),
@@ -79,6 +92,16 @@ def vary(case: Case, *, faults: bool) -> Case:
         eager_hedges=not derive(case.seed, "hedges").randrange(3),
         short_deadlines=hostile_mix and bool(derive(case.seed, "deadlines").randrange(8)),
     )
+
+
+def _with_sizes(rng: Random, case: Case) -> Case:
+    """A third of the cases has tiny limits, and in a sixth turns take time."""
+    match rng.randrange(6):
+        case 0 | 1:
+            return replace(case, size_limits=draw_limits(rng))
+        case 2:
+            return replace(case, charges=True)
+    return case
 
 
 def _with_hot_keys(rng: Random, case: Case) -> Case:
@@ -125,6 +148,7 @@ def limits_of(case: Case) -> dict[str, int]:
     limits |= SHORT_BALLOTS if case.short_deadlines else {}
     limits |= FEW_WRITE_IDS if case.few_write_ids else {}
     limits |= EAGER_HEDGES if case.eager_hedges else {}
+    limits |= scaled_bounds() if case.charges else {}
     return limits
 
 

@@ -13,6 +13,7 @@ transactions.py a small Redis of several keys, and transactions as their clients
 notifications.py  subscribers and waiters
 jobs.py         the elements of large collections; `pages.py` their stored pages
 caches.py       no value of a cache comes back
+refusals.py     a request beyond a size limit changes nothing
 serial.py       whether they are strictly serializable, by a search for an order
 cycles.py       the same for list-append, by a search for cycles
 """

@@ -71,6 +71,12 @@ class Search:
         self._unknown = [(t, bit) for t, bit in self._bits.items() if t.fate is not Fate.OK]
         self._requires = {t: self._bits[t.requires] if t.requires else 0 for t in self._all}
         self._required = sum({*self._requires.values()})
+        self._after = {
+            bit: sum(later for other, later in self._bits.items() if other.invoked > t.ended)
+            for t, bit in self._unknown
+            if not t.lingers
+        }
+        """An unknown transaction that does not linger -> those that it cannot follow."""
         self._seen: dict[tuple[int, int, frozenset[object]], list[int]] = {}
         self._left = most
         read = [data for t in self._all for data in _values_in([t.told, *t.watched.values()])]
@@ -107,15 +113,23 @@ class Search:
         answered, unknown, store = state
         horizon, done = self._answered[first][0].ended, answered | unknown
         steps = []
+        closed = closing = 0
+        for bit, later in self._after.items():
+            if later & done:
+                closed |= bit
+            elif not bit & done:
+                closing |= later
         for transaction, bit in (*self._answered[first:], *self._unknown):
             if bit & done or transaction.invoked > horizon or self._requires[transaction] & ~done:
+                continue
+            if bit & closed:
                 continue
             self._left -= 1
             if (after := replay(transaction, store)) is None:
                 continue
             if transaction.fate is not Fate.OK:
                 steps.append(State(answered, unknown | bit, after))
-            elif transaction.writes:
+            elif transaction.writes or bit & closing:
                 steps.append(State(answered | bit, unknown, after))
             else:
                 yield State(answered | bit, unknown, store)  # a read that fits loses nothing

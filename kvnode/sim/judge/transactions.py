@@ -58,6 +58,8 @@ class Transaction(Struct, frozen=True, kw_only=True, eq=False):
     """The transaction before it in the same packet."""
     one_time: bool = True
     """Whether the expiry of all its keys is judged at one time."""
+    lingers: bool = True
+    """Whether, with an unknown outcome, it may still take effect after its end."""
 
     @property
     def fate(self) -> Fate:
@@ -155,6 +157,8 @@ def execute(words: Words, store: Store) -> Reply:
         case (b"SET", key, data, b"PXAT", earliest):
             store[key] = Value(data, expires=True, earliest=int(earliest))
             return b"OK"
+        case (b"SET", key, data, b"NX", *options):
+            return None if key in store else execute((b"SET", key, data, *options), store)
         case (b"FORGET", key):
             store.pop(key, None)
             return None

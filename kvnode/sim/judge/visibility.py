@@ -116,9 +116,7 @@ def monotonic_reads(story: KeyStory) -> Iterator[str]:
     for _, over, op in moments([op for op in story.reads if op.quorum]):
         if over:
             for dot in map(dot_of, op.shown):
-                # A write that nobody was told of may be gone with the only disk that had it.
-                if not story.disks_lost or dot in story.acknowledged:
-                    expected.add(dot, op.number)
+                expected.add(dot, op.number)
         else:
             for dot, number in expected.missing(op.shown):
                 value = story.versions[dot].value

@@ -10,6 +10,9 @@ clients.py    the clients that send it, and what they are told
 listeners.py  subscribers and waiters, with their publishers and pushes
 jobs.py       large collections in tiny pages, through which jobs move
 cache.py      a small cache, from which most values are evicted
+declarations.py  the operator who declares that cache, and resizes it
+sizes.py      requests on both sides of tiny limits
+arrivals.py   clients that reach a node in its first turn
 watcher.py    a watch on one group of keys
 verdict.py    the claims that all of it is judged by
 """

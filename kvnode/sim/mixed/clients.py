@@ -17,8 +17,9 @@ from kvnode.core.values.store import ROOMY
 from kvnode.protocol.authors import TO_BE_NAMED
 from kvnode.protocol.backup.restores import BackupEntry
 from kvnode.protocol.messages import Get, Put
-from kvnode.protocol.redis.databases import stored_key
+from kvnode.protocol.redis.databases import client_key, stored_key
 from kvnode.protocol.types import DEFAULT, MODES, STRONG, NodeId
+from kvnode.sim.cases.campaign import upgrades
 from kvnode.sim.cases.case import Case, PlannedOp
 from kvnode.sim.cases.transactions import WAITING_MAX, PacketSender, told_of
 from kvnode.sim.cases.variations import begin_habits
@@ -26,9 +27,9 @@ from kvnode.sim.cases.workloads import EXEC, keys_of
 from kvnode.sim.judge.redis import Words
 from kvnode.sim.judge.transactions import Reply, Transaction
 from kvnode.sim.mixed.features import Feature, Meetings
-from kvnode.sim.mixed.plan import Act, database_of
+from kvnode.sim.mixed.plan import DURABLE, DURABLE_NUMBER, Act, GroupPlan, database_of
 from kvnode.sim.world.clients import Call
-from kvnode.sim.world.clock import WALL, Tenths, tenths
+from kvnode.sim.world.clock import WALL, Tenths, derive, tenths
 from kvnode.sim.world.door import GuestWire
 from kvnode.sim.world.ground import NativeClients
 from kvnode.sim.world.world import World
@@ -44,6 +45,11 @@ SCRIPT = "script"
 
 Kept: TypeAlias = tuple[bytes | None, tuple[bytes, ...]]
 """The value that a conversion has kept, and those that it has dropped."""
+
+
+def serves_memcached(case: Case) -> bool:
+    """Whether the memcached ports of a case get the cache. Otherwise they keep database 0."""
+    return not upgrades(case) and bool(derive(case.seed, "memcached").randrange(4))
 
 
 class TimedBackup(NamedTuple):
@@ -75,6 +81,14 @@ class Tools(Protocol):
         """Take a backup while time passes. None if that fails."""
         ...
 
+    def merge(
+        self, world: World, entries: list[BackupEntry], *, overwrite: bool
+    ) -> dict[bytes, bool | None]:
+        """Merge entries of one database while time passes. Returns whether each stored key was
+        written; None if that is not known.
+        """
+        ...
+
     def restore(self, world: World, entries: list[BackupEntry], rounds: int) -> str:
         """Restore a backup while time passes, or stop after so many rounds of requests, unless that is
         0. Returns why it is not restored; empty if it is.
@@ -99,14 +113,37 @@ class ConversionRun(Struct):
         return call.invoked <= ended and began <= call.replied
 
 
+class FlushRun(NamedTuple):
+    """One flush of a group's database."""
+
+    began: Tenths
+    ended: Tenths
+    finished: bool
+
+
+class MergedKey(NamedTuple):
+    """What `kvctl backup restore` has done to one key of a running cluster."""
+
+    entry: BackupEntry
+    overwrite: bool
+    written: bool | None
+    began: Tenths
+    ended: Tenths
+
+    def may_show_in(self, call: Call) -> bool:
+        """Whether a read may find the value that was brought back."""
+        same_key = call.written_key == client_key(self.entry.key)
+        return same_key and self.written is not False and (call.replied or 0) >= self.began
+
+
 class GroupRecord(Struct):
     """What clients have done to one group, beside the transactions of Redis clients."""
 
     calls: list[Call] = []
     """The requests without a mode."""
     conversions: list[ConversionRun] = []
-    flushes: list[tuple[Tenths, Tenths]] = []
-    """When each flush of its database began and ended."""
+    merges: list[MergedKey] = []
+    flushes: list[FlushRun] = []
 
 
 class MixedClients:
@@ -121,8 +158,12 @@ class MixedClients:
         """Operations that are planned or under way, but for packets that wait for replies."""
         self.packets = PacketSender(world)
         self.records = {group: GroupRecord() for group in sorted({op.key for op in case.ops})}
+        self._visits = GroupPlan(
+            derive(case.seed, "visits"), DURABLE_NUMBER, world.ring, {}, calm=False
+        )
         self._acts: dict[str, Callable[[PlannedOp, NodeId], object]] = {
             Act.PACKET: self._packet,
+            Act.MEMCACHED: self._packet if serves_memcached(case) else self._memcached,
             Act.SCRIPT: self._script,
             Act.NATIVE: self._native,
             Act.CONVERT: self._convert,
@@ -149,6 +190,12 @@ class MixedClients:
         if members and self.packets.waiting[op.key] < WAITING_MAX:
             node = NodeId(op.client) if op.client in members else members[op.via % len(members)]
             self._acts[op.condition](op, node)
+
+    def visit(self, node: NodeId) -> None:
+        """Send requests of all protocols to this node, whether it is a member or not."""
+        if DURABLE in self.records and self.packets.waiting[DURABLE] < WAITING_MAX:
+            for op in self._visits.visit(node):
+                self._acts[op.condition](op, node)
 
     def stored_keys(self, groups: Iterable[bytes]) -> list[bytes]:
         """The keys of some groups, as nodes store them."""
@@ -180,6 +227,11 @@ class MixedClients:
         wire = self.connect(node, database_of(op.key))
         self.packets.converse(f"c{op.number}", op.key, wire, op.commands, end)
 
+    def _memcached(self, op: PlannedOp, node: NodeId) -> None:
+        self._world.happened["memcached commands"] += 1
+        wire = self._world.node(node).door.connect_memcached()
+        self.packets.converse(f"memcached{op.number}", op.key, wire, op.commands)
+
     def _script(self, op: PlannedOp, node: NodeId) -> None:
         timeline, packets, end = self._world.timeline, self.packets, self._begin(Feature.SCRIPT, op)
         invoked = timeline.now
@@ -208,7 +260,7 @@ class MixedClients:
         def hear(reply: Reply) -> None:
             self._open -= 1
             for group in groups:
-                self.records[group].flushes.append((began, timeline.now))
+                self.records[group].flushes.append(FlushRun(began, timeline.now, reply == b"OK"))
             replies.append(reply)
             end()
 
@@ -234,6 +286,7 @@ class MixedClients:
         else:
             value, ttl_ms = args[0] if args else None, int(args[2]) if args[1:] else 0
             request = replace(request, value=value, ttl_ms=ttl_ms, author=TO_BE_NAMED)
+            self._world.happened["kvctl put" if args else "kvctl delete"] += 1
         client = b"c%d" % (op.number % NATIVE_CLIENTS)
         begin_habits(self._world, client, op)
         routed = self._case.routes(op) and not op.client

@@ -28,6 +28,7 @@ class Feature(StrEnum):
     FLUSH = "flush"
     BACKUP = "backup"
     RESTORE = "restore"
+    MERGE = "merge"
     MOVE = "move"
     FULL_DISK = "full-disk"
     SKEW = "skew"
@@ -37,8 +38,12 @@ class Feature(StrEnum):
 
 APART = {(Feature.BACKUP, Feature.RESTORE): "a node refuses a backup while it restores one"}
 APART |= {
+    (feature, Feature.MERGE): "the one simulated operator does one after the other"
+    for feature in (Feature.BACKUP, Feature.RESTORE)
+}
+APART |= {
     (Feature(name), Feature.TABLE): "only the DynamoDB door writes the keys of tables"
-    for name in ("transaction", "script", "expiry", "no-mode", "convert", "flush")
+    for name in ("transaction", "script", "expiry", "no-mode", "convert", "flush", "merge")
 }
 """The pairs that cannot meet, and why."""
 
@@ -67,8 +72,8 @@ class Meetings:
         for key, at_work in counters.items():
             surroundings = self._surroundings(key)
             at_work[feature] += 1
-            # A watch lasts so long that these states begin during it.
-            lasting = surroundings | {Feature.WATCH}
+            # A watch or a merge lasts so long that these states begin during it.
+            lasting = surroundings | {Feature.WATCH, Feature.MERGE}
             present = [each for each in Feature if at_work[each] or each in surroundings]
             for pair in combinations(present, 2):
                 if feature in pair or lasting.issuperset(pair):

@@ -50,7 +50,7 @@ READS: list[Words] = [
 CLAIM = b"""for _, job in ipairs(redis.call('lpop', KEYS[1], ARGV[1]) or {}) do
   redis.call('hset', 'claimed', job, 1)
   redis.call('zadd', 'ranked', #job % 3, job)
-  redis.pcall('xadd', 'stream', '*', 'job', job)
+  redis[ARGV[2]]('xadd', 'stream', '*', 'job', job)
 end"""
 FINISH = b"""for _, job in ipairs(redis.call('zrange', 'ranked', 0, ARGV[1])) do
   redis.call('zrem', 'ranked', job)
@@ -86,6 +86,7 @@ class JobClients:
         self._rng = rng = derive(case.seed, "jobs")
         self._history = JobHistory(logs_all=not upgrades(case))
         self._readings: list[tuple[JobPlaces, Tenths, Tenths]] = []
+        self._may_fail = not case.calm or upgrades(case) or bool(case.size_limits)
         self._jobs = 0
         self._open = 0
         self._outcomes = Counter[str]()
@@ -107,7 +108,7 @@ class JobClients:
         def on_reply(reply: Any) -> None:
             self._open -= 1
             self._outcomes["job_commands"] += not isinstance(reply, ErrorReply)
-            fate_of(reply)  # which knows all errors that may come
+            fate_of(reply, may_fail=self._may_fail)  # which knows all errors that may come
             then(reply)
 
         node = node_for(self._world, self._rng.randrange(60))
@@ -145,7 +146,8 @@ class JobClients:
 
     def _claim(self) -> None:
         count = b"%d" % self._rng.randint(2, 8)
-        claim = b"EVAL", CLAIM, b"1", self._rng.choice(QUEUES), count
+        call = b"call" if self._history.logs_all else b"pcall"
+        claim = b"EVAL", CLAIM, b"1", self._rng.choice(QUEUES), count, call
         self._send([self._rng.choice((claim, claim, (b"EVAL", FINISH, b"0", count)))])
 
     def _rearrange(self) -> None:
@@ -182,9 +184,10 @@ class JobClients:
             self._world.run_until(lambda: self.done)
         return self._readings[-1][0]
 
-    def _was_flushed(self) -> bool:
+    def _was_flushed(self, by: Tenths) -> bool:
         records = self._clients.records
-        return any(database_of(group) == DATABASE and records[group].flushes for group in records)
+        own = [records[group] for group in records if database_of(group) == DATABASE]
+        return any(flush.began <= by for record in own for flush in record.flushes)
 
     def conclude(self, backups: list[TimedBackup], outcomes: Counter[str]) -> list[Violation]:
         """All is mended. Returns what is wrong with any reading, any backup, or the pages."""
@@ -197,8 +200,10 @@ class JobClients:
             else:
                 self._readings.append((_places_in(contents), backup.began, backup.ended))
         found = [Violation("pages_are_sound", b"jobs", text) for text in broken]
-        for reading in () if self._was_flushed() else self._readings:
-            found += [Violation(c, b"jobs", text) for c, text in self._history.problems(*reading)]
+        for places, began, ended in self._readings:
+            for claim, text in self._history.problems(places, began, ended):
+                if claim != "no_lost_element" or not self._was_flushed(ended):
+                    found.append(Violation(claim, b"jobs", text))
         outcomes += self._outcomes
         for node in self._world.nodes.values():
             outcomes["pages_collected"] += node.local.counters["pages_collected"]
@@ -208,13 +213,13 @@ class JobClients:
         """The same after a restore."""
         places, expected = self._read_last(clients), _places_in(_contents_of(backup))
         found = [Violation("pages_are_sound", b"jobs", p) for p in await_collection(self._world)]
-        if places != expected and not self._was_flushed():
+        if places != expected and not self._was_flushed(self._world.timeline.now):
             found.append(Violation("no_lost_element", b"jobs", f"{expected} came back as {places}"))
         return found
 
 
 def _places(replies: Any) -> JobPlaces:
-    assert all(isinstance(each, list | tuple) for each in replies), f"a client is told {replies}"
+    assert all(type(each) in (list, tuple) for each in replies), f"a client is told {replies}"
     first, second, claimed, ranked, done, entries = map(list, replies)
     return JobPlaces(
         first_queue=first,

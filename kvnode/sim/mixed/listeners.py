@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any
 
 from kvnode import config
+from kvnode.core.functions.paged.reader import DAMAGED
 from kvnode.protocol.notifications import NOTIFICATIONS_PROTOCOL
 from kvnode.protocol.types import NodeId
 from kvnode.sim.cases.case import Case
@@ -44,6 +45,8 @@ SETTLES_MS, STEP_MS = 6_000, 200
 """How long notices may take once all is mended, and how often that is looked at."""
 HARMLESS = ("skew", "duplicate", "reorder")
 """Faults that are no reason to disconnect a subscriber."""
+HARMLESS_PAUSES_MS = 700
+"""Nor are pauses that last no longer together."""
 
 
 def node_for(world: World, place: int) -> NodeId | None:
@@ -52,11 +55,12 @@ def node_for(world: World, place: int) -> NodeId | None:
     return members[place % len(members)] if members else None
 
 
-def fate_of(reply: object) -> Fate:
+def fate_of(reply: object, *, may_fail: bool = True) -> Fate:
     """Whether a command with this reply has taken effect. Only the errors of faults may come."""
     if not isinstance(reply, ErrorReply):
         return Fate.FAILED if reply is None else Fate.OK
-    assert reply.text.startswith((*MAYBE_DONE, *NOT_DONE)), f"a client is told {reply.text}"
+    expected = reply.text.startswith((*MAYBE_DONE, *NOT_DONE)) and DAMAGED.text not in reply.text
+    assert expected and may_fail, f"a client is told {reply.text}"
     return Fate.UNKNOWN if reply.text.startswith(MAYBE_DONE) else Fate.FAILED
 
 
@@ -127,10 +131,12 @@ class Listeners:
     def _may_disconnect(self, node: NodeId) -> bool:
         """Whether anything has happened for which a subscriber of this node may be sent away."""
         case, now_ms = self._case, millis(self._world.timeline.now - START)
+        faults = [f for f in case.faults if f.at_ms <= now_ms and f.kind not in HARMLESS]
         return (
             self._mixed_releases
             or self._world.ring.member(node) is None
-            or any(f.at_ms <= now_ms and f.kind not in HARMLESS for f in case.faults)
+            or any(fault.kind != "pause" for fault in faults)
+            or sum(fault.lasts_ms for fault in faults) > HARMLESS_PAUSES_MS
             or any(c.at_ms <= now_ms and c.kind == "replace" for c in case.changes)
             or any(n.local.protocol < NOTIFICATIONS_PROTOCOL for n in self._world.nodes.values())
             or any(m.transactional and m.fate is Fate.UNKNOWN for m in self._sent.values())

@@ -26,7 +26,13 @@ from kvnode.sim.cases.workloads import EXEC, MULTI, NAME, WORKLOADS, Packet, key
 from kvnode.sim.world.clock import WALL
 
 CACHE_DATABASE = config.DATABASES - 3
-"""That of `cache.py`, and of no group."""
+SIZES_DATABASE = config.DATABASES - 4
+"""Those of `cache.py` and `sizes.py`, and of no group."""
+DURABLE_NUMBER = 1_000_000 * config.DATABASES
+DURABLE = b"g%d" % DURABLE_NUMBER
+"""A group of strong keys in database 0, which is used all through the first act."""
+BESIDE_MERGE = "merge"
+"""The client of the requests that wait for the merge of their group, which may begin late."""
 BURST = 16
 """About so many requests go to one group."""
 SKEW_MS = 40
@@ -47,6 +53,10 @@ class Act(StrEnum):
     CONVERT = "convert"
     """The key and the side to keep. It is interrupted after `count` requests, unless that is 0. A
     native write may follow, which is sent beside one of its requests."""
+    MEMCACHED = "memcached"
+    """An MGET, SET or DEL of one key: at the memcached port, unless that serves the cache."""
+    MERGE = "merge"
+    """The group's keys are restored from the last backup. They are overwritten if `count` is 1."""
     FLUSH = "flush"
     BACKUP = "backup"
     RESTORE = "restore"
@@ -63,7 +73,7 @@ def second_act(lasts_ms: int) -> int:
 def database_of(group: bytes) -> int:
     """The database of a group."""
     db = int(group[1:]) % config.DATABASES
-    return 0 if db == CACHE_DATABASE else db
+    return 0 if db in (CACHE_DATABASE, SIZES_DATABASE) else db
 
 
 class GroupPlan:
@@ -81,6 +91,7 @@ class GroupPlan:
         self._group = b"g%d" % number
         self._keys = rng.sample(keys_of(self._group), 3)
         self._deletes = True
+        self._strong = True
         self.ops: list[PlannedOp] = []
         self.faults: list[PlannedFault] = []
 
@@ -106,6 +117,7 @@ class GroupPlan:
         if rng.randrange(2):
             motifs = [self._race, self._rerun, self._busy, self._twins, *[self._nothing] * 3]
             request = self._any_request
+            self._strong = False
         motif = rng.choice(motifs)
         self._deletes = motif != self._nothing or bool(rng.randrange(2))
         motif(begins)
@@ -119,6 +131,45 @@ class GroupPlan:
             self._minority(begins + 500)
         elif request == self._strong_request:
             self._claim(begins)
+
+    def lasting(self, lasts_ms: int) -> None:
+        """Plan a group whose keys have values from the start, and are used now and then."""
+        rng = self._rng
+        pairs = [word for key in self._keys for word in (key, next(self._items))]
+        self.add(0, Act.PACKET, (b"MSET", *pairs))
+        for _ in range(6):
+            self._on_one_key(rng.randrange(lasts_ms), Act.MEMCACHED)
+
+    def visit(self, node: str) -> list[PlannedOp]:
+        """A request of each protocol, for this node."""
+        self.ops = []
+        for act in (Act.PACKET, Act.MEMCACHED, Act.NATIVE):
+            self._on_one_key(0, act)
+        return [replace(op, client=node) for op in self.ops]
+
+    def _on_one_key(self, at_ms: int, act: Act) -> None:
+        key = self._rng.choice(self._keys)
+        read = b"GET" if act == Act.NATIVE else b"MGET"
+        item = b"%x;" % self._rng.getrandbits(32)
+        commands = (read, key), (b"SET", key, item), (b"DEL", key)
+        self.add(at_ms, act, self._rng.choices(commands, (7, 2, 1))[0], mode="strong")
+
+    def merge(self) -> None:
+        """Plan a backup at the time of one of the group's requests, and a merge at that of a later one."""
+        rng = self._rng
+        first, at_ms = sorted(rng.choices([op.at_ms for op in self.ops], k=2))
+        self.add(first, Act.BACKUP)
+        self.add(at_ms, Act.MERGE, count=rng.randrange(2) if self._strong else 0)
+        planned = len(self.ops)
+        request = self._strong_request if self._strong else self._any_request
+        for _ in range(4):
+            request(at_ms + rng.randrange(8))
+        if not rng.randrange(3):
+            self._native(at_ms, b"SET", self._keys[0], b"PX", b"60", mode="strong")
+        for act in (Act.FLUSH, Act.FILL):
+            if not rng.randrange(4):
+                self._disturb(at_ms, act)
+        self.ops[planned:] = [replace(op, client=BESIDE_MERGE) for op in self.ops[planned:]]
 
     def second_act(self, begins: int, *, creates: bool) -> None:
         """Plan clients that come while the group is restored, and afterwards.
@@ -299,6 +350,11 @@ def plan_mixed(
     groups = [GroupPlan(rng, number, ring, skews, calm=calm) for number in range(len(starts))]
     for group, begins in zip(groups, starts, strict=True):
         group.first_act(begins)
+    durable = GroupPlan(rng, DURABLE_NUMBER, ring, skews, calm=calm)
+    durable.lasting(lasts_ms)
+    for group in (*groups, durable):
+        if not rng.randrange(6):
+            group.merge()
     second, creates = second_act(lasts_ms), not rng.randrange(3)
     for group in rng.sample(groups, min(3, len(groups))):
         group.second_act(second, creates=creates)
@@ -310,5 +366,5 @@ def plan_mixed(
         for at_ms, ms in ((0, second), (second, 2 * RESTORED_FROM_MS))
         if amount
     ]
-    ops = sorted((op for group in groups for op in group.ops), key=lambda op: op.at_ms)
+    ops = sorted((op for group in (*groups, durable) for op in group.ops), key=lambda op: op.at_ms)
     return tuple(replace(op, number=number) for number, op in enumerate(ops)), faults

@@ -12,7 +12,7 @@ In one seed of eight, DynamoDB clients take part (`cases/tables.py`), and their 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 from msgspec.structs import replace
@@ -27,6 +27,7 @@ from kvnode.sim.cases import calm, variations
 from kvnode.sim.cases.breaker import Breaker
 from kvnode.sim.cases.campaign import HEALS_WITHIN_MS, CaseReport, broken_by, heal, world_of
 from kvnode.sim.cases.case import Case, PlannedOp
+from kvnode.sim.cases.limits import tiny_limits
 from kvnode.sim.cases.reshaping import Operators
 from kvnode.sim.cases.tables import (
     TABLE_KEY,
@@ -42,10 +43,19 @@ from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.linear import TooMuch
 from kvnode.sim.judge.transactions import Transaction
 from kvnode.sim.mixed import cache, jobs
-from kvnode.sim.mixed.clients import TIMEOUT_MS, MixedClients, TimedBackup, Tools
+from kvnode.sim.mixed.arrivals import EarlyClients
+from kvnode.sim.mixed.clients import TIMEOUT_MS, MergedKey, MixedClients, TimedBackup, Tools
 from kvnode.sim.mixed.features import Feature, Meetings
 from kvnode.sim.mixed.listeners import Listeners
-from kvnode.sim.mixed.plan import RESTORED_FROM_MS, SKEW_MS, Act, database_of, second_act
+from kvnode.sim.mixed.plan import (
+    BESIDE_MERGE,
+    RESTORED_FROM_MS,
+    SKEW_MS,
+    Act,
+    database_of,
+    second_act,
+)
+from kvnode.sim.mixed.sizes import SizeClient, size_clients
 from kvnode.sim.mixed.verdict import Evidence, GroupVerdict
 from kvnode.sim.mixed.watcher import Watcher
 from kvnode.sim.world.clients import Call
@@ -94,6 +104,7 @@ class MixedRun:
         self._table: TableClients | None = None
         self._jobs: jobs.JobClients
         self._cache: cache.CacheClients
+        self._sizes: list[SizeClient] = []
         self._listeners: Listeners | None = None
         self._watchers: list[tuple[Watcher, Callable[[], None]]] = []
 
@@ -113,7 +124,7 @@ class MixedRun:
     def _first_act(self) -> None:
         world, ops = self._world, [op for op in self._case.ops if op.at_ms < self._second]
         clients = MixedClients(world, self._tools, self._meetings, self._case)
-        clients.schedule(ops, 0)
+        clients.schedule([op for op in ops if op.client != BESIDE_MERGE], 0)
         if self._case.seed % 16 in WITH_TABLE:
             self._begin_table(clients)
         self._listeners = Listeners(world, self._case, clients)
@@ -121,17 +132,62 @@ class MixedRun:
         self._cache = cache.CacheClients(world, self._case, clients)
         self._watch_group(clients, ops)
         breaker, operators = self._disturb(0, self._second)
-        for op in ops:
-            wait_ms = millis(START - world.timeline.now) + op.at_ms
-            if op.condition == Act.BACKUP and wait_ms >= 0:
-                world.run(wait_ms)
-                self._back_up(clients)
-        world.run(max(0, millis(START - world.timeline.now) + self._case.lasts_ms))
+        self._sizes = size_clients(world, self._case, clients)
+        visitors = [clients.visit, self._cache.visit]
+        arrivals = EarlyClients(world, [*visitors, self._table.visit] if self._table else visitors)
+        limits = dict(self._case.size_limits)
+        if self._table:  # tables rely on the least value that this setting allows
+            limits.pop("max_transaction_bytes", None)
+        with tiny_limits(world, limits):
+            self._operate(clients, ops)
+            arrivals.stop()
+            self._await_clients(clients)
         self._conclude(clients, breaker, operators, None)
         if not self._backups:
             self._back_up(clients)
         else:
             self._tools.backup(world)  # the chain spans the healing and the moves, too
+
+    def _operate(self, clients: MixedClients, ops: Sequence[PlannedOp]) -> None:
+        """Let the first act pass, with its backups and merges. A backup that is overdue is left out."""
+        world = self._world
+        for op in ops:
+            wait_ms = millis(START - world.timeline.now) + op.at_ms
+            if op.condition == Act.BACKUP and wait_ms >= 0:
+                world.run(wait_ms)
+                self._back_up(clients)
+            elif op.condition == Act.MERGE and self._backups:
+                world.run(max(0, wait_ms))
+                self._merge(clients, op)
+        world.run(max(0, millis(START - world.timeline.now) + self._case.lasts_ms))
+
+    def _merge(self, clients: MixedClients, op: PlannedOp) -> None:
+        world, keys = self._world, clients.stored_keys([op.key])
+        entries = {entry.key: entry for entry in self._backups[-1].entries if entry.key in keys}
+        began, overwrite = world.timeline.now, bool(op.count)
+        beside = [each for each in self._case.ops if each.client == BESIDE_MERGE]
+        clients.schedule(
+            [replace(each, client="") for each in beside if each.key == op.key], op.at_ms
+        )
+        end = self._meetings.begin(Feature.MERGE, entries)
+        results = self._tools.merge(world, list(entries.values()), overwrite=overwrite)
+        end()
+        for key, written in results.items():
+            merged = MergedKey(entries[key], overwrite, written, began, world.timeline.now)
+            clients.records[op.key].merges.append(merged)
+            world.happened["merged keys"] += bool(written)
+
+    def _await_clients(self, clients: MixedClients) -> None:
+        self._world.run_until(
+            lambda: (
+                clients.done
+                and self._jobs.done
+                and self._cache.done
+                and all(client.done for client in self._sizes)
+                and (not self._table or self._table.done)
+            ),
+            HEALS_WITHIN_MS,
+        )
 
     def _begin_table(self, clients: MixedClients) -> None:
         """Let DynamoDB clients take part. Where there are faults, some of their calls meet full disks."""
@@ -181,6 +237,7 @@ class MixedRun:
         world.run(restore.at_ms - second)
         restored = self._restore(clients, breaker, restore.count)
         clients.schedule([op for op in self._case.ops if op.at_ms >= later], later)
+        self._await_clients(clients)
         self._conclude(clients, breaker, operators, restored)
         self._tools.backup(world)
 
@@ -243,15 +300,6 @@ class MixedRun:
     ) -> None:
         """Mend all, read every key, and judge the act."""
         world, case = self._world, self._case
-        world.run_until(
-            lambda: (
-                clients.done
-                and self._jobs.done
-                and self._cache.done
-                and (not self._table or self._table.done)
-            ),
-            HEALS_WITHIN_MS,
-        )
         self._faults += breaker.counts
         self._healed_ms = max(self._healed_ms or 0, heal(world, case, breaker, operators))
         self._changes += operators.counts
@@ -265,6 +313,10 @@ class MixedRun:
             self._violations += self._jobs.check_restored(restored, clients)
             self._violations += self._cache.check_budget()
         else:
+            self._violations += self._cache.check_budget()
+            self._violations += self._long_turns()
+            for client in self._sizes:
+                self._violations += client.conclude(self._outcomes)
             self._violations += self._jobs.conclude(self._backups, self._outcomes)
             self._violations += self._cache.conclude(self._outcomes)
         last_reads = {group: self._read(clients, group) for group in self._groups}
@@ -298,6 +350,14 @@ class MixedRun:
             self._outlast_tombstones(clients, last_reads)
             self._violations += self._cache.conclude(self._outcomes)
 
+    def _long_turns(self) -> Iterator[Violation]:
+        """No turn may take so long that peers stop waiting for its node. Later turns are free."""
+        self._world.charge_turns(charged=False)
+        for name, machine in self._world.nodes.items():
+            self._world.happened["nodes whose turns took time"] += bool(machine.cost.longest)
+            if (took_ms := millis(machine.cost.longest)) > config.SILENT_MS:
+                yield Violation("turns_are_short", name.encode(), f"a turn took {took_ms} ms")
+
     def _judge_calm(self, clients: MixedClients) -> None:
         """A write that races with a conversion may stay beside the register, and is reported then."""
         self._violations += calm.failed_commands(clients.packets.outcomes)
@@ -309,6 +369,7 @@ class MixedRun:
                 call
                 for call in record.calls
                 if not any(run.races_with(call) for run in record.conversions)
+                and not any(merge.may_show_in(call) for merge in record.merges)
             )
 
     def _outlast_tombstones(

@@ -28,7 +28,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.protocol.backup.restores import BackupEntry, BackupValue
 from kvnode.protocol.messages import Failed, Get, Got, Put, Scan, Written
-from kvnode.protocol.redis.databases import stored_key
+from kvnode.protocol.redis.databases import client_key, stored_key
 from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.types import STRONG, Version
 from kvnode.sim.cases.transactions import unexplained
@@ -38,7 +38,7 @@ from kvnode.sim.judge.check import Violation
 from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.redis import ErrorReply, Words
 from kvnode.sim.judge.transactions import FORGET, Reply, Transaction
-from kvnode.sim.mixed.clients import SCRIPT, ConversionRun, GroupRecord, TimedBackup
+from kvnode.sim.mixed.clients import SCRIPT, ConversionRun, GroupRecord, MergedKey, TimedBackup
 from kvnode.sim.mixed.plan import SKEW_MS, database_of
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.clock import START, WALL, Tenths, tenths
@@ -137,9 +137,12 @@ class GroupVerdict:
         for call in (*record.calls, *converting, *last):
             if strong := self._as_strong(call):
                 yield strong
-        for began, ended in record.flushes:
+        for flush in record.flushes:
             for key in self._keys:
-                yield _single("flush", (FORGET, key), UNSURE, began, ended)
+                delete = _single("flush", (FORGET, key), UNSURE, flush.began, flush.ended)
+                yield replace(delete, lingers=not flush.finished)
+        for merge in record.merges:
+            yield from self._merged(merge)
         if restored := evidence.restored:
             entries = self._entries(restored).items()
             commands = tuple(_restoring(key, entry.register) for key, entry in entries)
@@ -150,6 +153,23 @@ class GroupVerdict:
                 invoked=restored.began,
                 ended=restored.ended,
             )
+
+    def _merged(self, merge: MergedKey) -> Iterator[Transaction]:
+        """A merge as writes of the register. An eventual value goes there if the key has become strong."""
+        entry, key = merge.entry, client_key(merge.entry.key)
+        strong = not self._may_be_eventual(key, merge.ended)
+        for value in [entry.register] if entry.register else entry.siblings:
+            words = _restoring(key, value)
+            if words[0] == FORGET:
+                continue
+            if not merge.overwrite:
+                words = (*words[:3], b"NX", *words[3:])
+            if merge.written and (strong or entry.register):
+                yield _single("merge", words, [b"OK"], merge.began, merge.ended)
+            elif merge.written is not False:
+                yield _single("merge", words, UNSURE, merge.began, merge.ended)
+            elif strong and not value.expires_at:
+                yield _single("merge", words, [None], merge.began, merge.ended)
 
     def _dated(self, transaction: Transaction) -> Transaction:
         """A transaction whose expiries are the earliest times at which any clock shows them. Nothing
@@ -223,7 +243,7 @@ class GroupVerdict:
             ]
         for value, began, call in acknowledged:
             later = [c for c in writes if c is not call and (_is_unsure(c) or _end(c) >= began)]
-            flushed = any(ended >= began for _, ended in self._record.flushes)
+            flushed = any(flush.ended >= began for flush in self._record.flushes)
             if value is None or later or flushed or self._is_converted(key, value):
                 continue
             if value not in versions.values:
@@ -256,7 +276,7 @@ class GroupVerdict:
             others = [call for call in writes if call is not delete]
             others += [c for run in self._runs(key) for c in run.calls if isinstance(c.ask, Put)]
             ends = [_end(call) + _lingers(_is_unsure(call)) for call in others]
-            ends += [ended + _lingers(True) for _, ended in self._record.flushes]
+            ends += [flush.ended + _lingers(not flush.finished) for flush in self._record.flushes]
             ends += [
                 t.ended + _lingers(t.fate is not Fate.OK)
                 for t in self.history

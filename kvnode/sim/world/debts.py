@@ -43,6 +43,11 @@ class Debts:
                 self._owed[client, rid] = now + SLACK, request
                 heappush(self._due, (now + SLACK, client, rid))
 
+    def postpone(self, took: Tenths) -> None:
+        """A turn has taken time, in which the node could answer nothing else."""
+        self._owed = {name: (due + took, request) for name, (due, request) in self._owed.items()}
+        self._due = [(due + took, client, rid) for due, client, rid in self._due]
+
     def pay(self, turn: Turn, now: Tenths) -> None:
         """Note the answers of a turn, which leave now or once they are durable. Then check that no
         answer is overdue.

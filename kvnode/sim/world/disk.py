@@ -20,6 +20,7 @@ from typing import NamedTuple, TypeVar
 
 import msgspec
 
+from kvnode import config
 from kvnode.core.values.bulk import (
     CheckedRows,
     EngineJob,
@@ -29,10 +30,13 @@ from kvnode.core.values.bulk import (
     MadeFile,
 )
 from kvnode.core.values.contents import Contents
+from kvnode.core.values.order import KeySpan
+from kvnode.core.values.rowpages import RowPage
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey
 from kvnode.core.values.versions import NO_ACTOR, Held, held_of, merge_held
 from kvnode.protocol.types import Record, decode_record
 from kvnode.sim.world.clock import Tenths, tenths
+from kvnode.sim.world.costs import TurnCost
 from kvnode.sim.world.timeline import Timeline, Trace
 from kvnode.sim.world.tree import RememberingTree
 
@@ -62,6 +66,7 @@ class SimDisk(Contents):
     """Shortest and longest time that a commit takes on a healthy disk."""
 
     def __init__(self, name: str, timeline: Timeline, trace: Trace, rng: Random) -> None:
+        self.cost = TurnCost()
         super().__init__()
         self._name = name
         self._timeline = timeline
@@ -123,11 +128,41 @@ class SimDisk(Contents):
         if self._full:
             return self._fail("no room for a write")
         self.apply(writes, aside)
+        if self.cost.charged:
+            rows = [held.blob for held in writes.values()]
+            rows += aside.registers.values() if aside else ()
+            self.cost.add(sum(map(len, rows)), len(rows))
         self.written += len(writes)
         self._pending.append((number, writes, aside))
         if not self._committing:
             self._begin()
         return None
+
+    def register(self, key: bytes) -> bytes:
+        """The register of a key, at its cost."""
+        register = super().register(key)
+        self.cost.add_read(len(register))
+        return register
+
+    def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        """The register of each key, at their cost."""
+        registers = super().registers_of(keys)
+        if self.cost.charged:
+            self.cost.add_read(sum(map(len, filter(None, registers))))
+        return registers
+
+    def registers_in(self, leaf: int) -> list[tuple[bytes, bytes | None]]:
+        """The keys and registers in a leaf, at their cost."""
+        rows = super().registers_in(leaf)
+        if self.cost.charged:
+            self.cost.add_read(sum(len(register or b"") for _, register in rows))
+        return rows
+
+    def rows_between(self, span: KeySpan, limit: int, *, registers: bool) -> RowPage:
+        """The first rows of a span, at their cost. A real table stops reading once a page is full."""
+        page = super().rows_between(span, limit, registers=registers)
+        self.cost.add_read(min(sum(map(len, page.rows.values())), config.SCAN_PAGE_BYTES_MAX))
+        return page
 
     def make_file(self, request: FileRequest) -> EngineJob[MadeFile]:
         """Begin a row file. It has the rows as they are after a while."""

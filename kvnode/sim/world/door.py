@@ -1,4 +1,4 @@
-"""The front door of a simulated node, and the wires on which Redis and DynamoDB clients reach it.
+"""The front door of a simulated node, and the wires on which Redis, memcached and DynamoDB clients reach it.
 
 Promises: bytes go through the machines of real nodes (`kvnode/fronts`), in the node's turns and by
 its clock. A wire keeps the order of its bytes, cuts them anywhere, and ends with the node's process.
@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Container, Sequence
 from random import Random
+from typing import Any
 
 import hiredis
 
@@ -21,12 +22,14 @@ from kvnode.fronts.common.asking import Ask
 from kvnode.fronts.common.connection import Connection
 from kvnode.fronts.common.desk import Desk
 from kvnode.fronts.dynamodb.connection import HttpConnection, HttpDesk, HttpDoor
+from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.protocol.counts import DOOR_PREFIX, PortCounts
 from kvnode.protocol.messages import Message
 from kvnode.protocol.types import Address, NodeId, WallMillis
 from kvnode.sim.judge.redis import NO_REPLY, ErrorReply, Told, Words
 from kvnode.sim.world.clock import Tenths
+from kvnode.sim.world.costs import TurnCost
 from kvnode.sim.world.timeline import Act, Timeline, Trace
 
 TAKES: tuple[Tenths, Tenths] = (1, 20)
@@ -35,12 +38,25 @@ CUT_EACH = 4
 """One packet in so many arrives in two parts."""
 GUEST = DOOR_PREFIX
 """What the names of connections begin with."""
+AS_IN_REDIS: dict[bytes, Any] = {
+    b"STORED": b"OK",
+    b"OK": b"OK",
+    b"END": [None],
+    b"DELETED": 1,
+    b"NOT_FOUND": 0,
+}
 NO_PROCESS = Problem("ERR a simulated node has no process to tell of")
 
 
 def _tell(connection: Connection, question: Ask) -> Reply:
     """What the shell would answer. A simulated node allows a flush."""
     return OK if question[0] == b"FLUSHALL" else NO_PROCESS
+
+
+def _with_errors(reply: Any) -> Any:
+    if isinstance(reply, list):
+        return list(map(_with_errors, reply))
+    return ErrorReply(str(reply)) if isinstance(reply, hiredis.ReplyError) else reply
 
 
 class GuestWire:
@@ -59,12 +75,23 @@ class GuestWire:
         self._last: Tenths = 0
         """When the last bytes arrive that are on their way. No others pass them."""
 
-    def send(self, commands: Sequence[Words], then: Callable[[Told], None]) -> None:
-        """Send commands at once. `then` is called for each, with its reply or with `NO_REPLY`."""
+    def send(
+        self, commands: Sequence[Words], then: Callable[[Told], None], *, whole: bool = False
+    ) -> None:
+        """Send commands at once. `then` is called for each, with its reply or with `NO_REPLY`.
+
+        whole: they arrive together.
+        """
         assert self.open
         self._waiting += [then] * len(commands)
-        data = b"".join(map(hiredis.pack_command, commands))  # type: ignore[arg-type]
-        self._write(data)
+        data = b"".join(map(self._encode, commands))
+        if whole:
+            self._carry(self._arrive, data)
+        else:
+            self._write(data)
+
+    def _encode(self, words: Words) -> bytes:
+        return bytes(hiredis.pack_command(words))  # type: ignore[arg-type]
 
     def _write(self, data: bytes) -> None:
         cut = 0 if self._rng.randrange(CUT_EACH) else self._rng.randrange(len(data))
@@ -94,8 +121,7 @@ class GuestWire:
                 self.on_message(reply)
                 continue
             assert self._waiting, f"{reply!r} is the reply to no command"
-            failed = isinstance(reply, hiredis.ReplyError)
-            self._waiting.popleft()(ErrorReply(str(reply)) if failed else reply)
+            self._waiting.popleft()(_with_errors(reply))
 
     def _closed(self) -> None:
         self.open = False
@@ -117,6 +143,29 @@ class HttpWire(GuestWire):
         self._waiting.popleft()(data.partition(b"\r\n\r\n")[2])
 
 
+class MemcachedWire(GuestWire):
+    """A connection for one memcached command. It is named and answered as in Redis, for the checkers."""
+
+    def _encode(self, words: Words) -> bytes:
+        match words:
+            case (b"SET", key, value):
+                return b"set %b 0 0 %d\r\n%b\r\n" % (key, len(value), value)
+            case (b"MGET", key):
+                return b"get %b\r\n" % key
+            case (b"DEL", key):
+                return b"delete %b\r\n" % key
+            case (b"FLUSHDB",):
+                return b"flush_all\r\n"
+        raise ValueError(f"memcached has no {words}")
+
+    def _read(self, data: bytes) -> None:
+        first, second, *_ = data.split(b"\r\n")
+        reply: Any = ErrorReply(first.decode().removeprefix("SERVER_ERROR "))
+        if first.startswith(b"VALUE "):
+            reply = [second]
+        self._waiting.popleft()(AS_IN_REDIS.get(first, reply))
+
+
 class SimDoor:
     """The connections of one machine."""
 
@@ -132,6 +181,9 @@ class SimDoor:
         self._number = 0
         self.counts: dict[str, PortCounts] = {}
         self.paged_keys: Container[bytes] = ()
+        self.new_memcached: Callable[[int], Connection] = MemcachedConnection
+        self.largest_pair_bytes: Callable[[], int] = lambda: 1
+        self.cost = TurnCost()
         self._stopping = False
         self.guests: dict[Address, tuple[Desk, GuestWire]] = {}
         self.due: list[tuple[Address, bytes | list[Message]]] = []
@@ -152,17 +204,26 @@ class SimDoor:
         name = GUEST + b"%d" % self._number
         wire = HttpWire(self._timeline, self._rng, lambda data: self._arrive(name, data))
         connection = HttpConnection(self._number, HttpDoor(self._node.encode()))
-        self._admit(name, HttpDesk(connection, self._rng, _tell), wire)
+        self._admit(name, HttpDesk(connection, self._rng, _tell), wire, "dynamodb")
         return wire
 
-    def _admit(self, name: Address, desk: Desk, wire: GuestWire) -> None:
+    def connect_memcached(self) -> MemcachedWire:
+        """The same at the memcached door."""
+        self._number += 1
+        name = GUEST + b"%d" % self._number
+        wire = MemcachedWire(self._timeline, self._rng, lambda data: self._arrive(name, data))
+        desk = Desk(self.new_memcached(self._number), self._rng, _tell)
+        self._admit(name, desk, wire, "memcached")
+        return wire
+
+    def _admit(self, name: Address, desk: Desk, wire: GuestWire, protocol: str = "redis") -> None:
         if self._stopping:
             wire.close()
         else:
-            protocol = "dynamodb" if isinstance(desk, HttpDesk) else "redis"
             desk.connection.port = self.counts.setdefault(protocol, PortCounts())
             desk.connection.counts = desk.connection.port.by_name
             desk.paged_keys = self.paged_keys
+            desk.largest_pair_bytes = self.largest_pair_bytes
             self.guests[name] = desk, wire
 
     def stop(self, wall: WallMillis) -> None:
@@ -209,6 +270,7 @@ class SimDoor:
         if name not in self.guests:
             return []
         if data and not self._stopping:
+            self.cost.add(len(data), data.count(b"\n"))
             self.guests[name][0].connection.receive(data)
         else:
             self.guests[name][0].connection.end()
@@ -224,6 +286,7 @@ class SimDoor:
         )
         if output := errand.output:
             self._note(self._node, name, output)
+            self.cost.add(len(output), output.count(b"\n"))
             wire.reply(output)
         if errand.closes:
             del self.guests[name]

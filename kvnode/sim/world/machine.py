@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from kvnode import config
@@ -20,6 +21,7 @@ from kvnode.core.state.outbox import Sends, Turn
 from kvnode.core.topology.heldring import held_ring
 from kvnode.core.topology.speakers import TO_CALLERS, Speakers
 from kvnode.fronts.dynamodb.service import TableService
+from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.protocols import FUNCTIONS, SERVICES
 from kvnode.protocol.codec import MEMBER_PROTOCOL, NODE, OLDEST_PROTOCOL, Decoder, encode_batches
 from kvnode.protocol.messages import CONTROL, Get, Message, NodeReport, Put
@@ -91,6 +93,7 @@ class SimNode:
         self.door = SimDoor(
             name, around.timeline, around.trace, derive(around.seed, f"door {name}"), self.wake
         )
+        self.cost = self.door.cost = self.disk.cost
         self._around = around
         self._first_ring = ring or around.ring
         self._founded = around.founded and ring is None
@@ -156,6 +159,11 @@ class SimNode:
         self._driver = Driver(self.node, self.disk, self, self._look)
         self.local.requests.doors = self.door.counts
         self.door.paged_keys = self.local.paged_keys.hinted
+        self.door.largest_pair_bytes = lambda: self.local.caches.largest_pair_bytes
+        self.door.new_memcached = partial(
+            MemcachedConnection, limit=around.settings.max_pair_bytes, caches=self.local.caches
+        )
+        self._busy_until: Tenths = 0
         self._debts = Debts()
         self._turn_at = 0
         self.wake()
@@ -241,13 +249,13 @@ class SimNode:
 
     def wake(self) -> None:
         """Something is ready: have a turn soon, unless there is one already."""
-        soonest = self._timeline.now + WAKES_WITHIN
+        soonest = max(self._timeline.now, self._busy_until) + WAKES_WITHIN
         if not 0 < self._turn_at <= soonest and self.up and not self.paused:
             self._turn_in(int(self._rng.random() * (WAKES_WITHIN + 1)))
 
     def _turn_in(self, wait: Tenths) -> None:
-        self._turn_at = self._timeline.now + wait
-        self._timeline.after(wait, self._turn, self.boot, self._turn_at)
+        self._turn_at = max(self._timeline.now + wait, self._busy_until)
+        self._timeline.at(self._turn_at, self._turn, self.boot, self._turn_at)
 
     def _turn(self, boot: int, now: Tenths) -> None:
         """Have the turn that was planned for now, unless another one was planned since."""
@@ -258,7 +266,11 @@ class SimNode:
             # The real loop raises StoreFailed and the process ends: a new boot, by an operator.
             return self.crash("its disk failed")
         arrived = self._arrived() if self._inbox or self.door.due else ()
+        self.cost.begin()
         self._driver.turn(now_ms, self.clock.wall(now), disk.durable, arrived)
+        if took := self.cost.end():
+            self._busy_until = now + took
+            self._debts.postpone(took)
         if node.halt:
             return self.crash(node.halt)
         for observer in self._around.after_turn:
@@ -277,7 +289,8 @@ class SimNode:
             self._epoch = node.ring.epoch
             self._around.on_ring(node.ring)
         if another or turn.number % CHECKED_EACH == 0:
-            node.check_invariants()
+            with self.cost.free():
+                node.check_invariants()
         self._debts.pay(turn, self._timeline.now)
 
     # ---- the transport's part --------------------------------------------------------------
@@ -299,13 +312,18 @@ class SimNode:
         """What has arrived, up to a bound, control messages first."""
         control: list[tuple[Address, list[Message]]] = []
         data: list[tuple[Address, list[Message]]] = []
+        size = 0
         for _ in range(min(len(self._inbox), config.TURN_FRAMES_MAX)):
+            if size > config.TURN_BYTES_MAX:
+                break
             sender, frame = self._inbox.popleft()
+            size += len(frame)
             read = self._decoder.read(bytes(frame))
             if read is None:
                 assert self._around.network.spoilt, "a frame was damaged, and not on purpose"
                 continue
             greeting, messages, dropped = read
+            self.cost.add(len(frame), len(messages))
             assert not dropped, f"{sender!r} says what nobody can read"
             if greeting.role == NODE:
                 assert greeting.cluster_id == self._around.ring.cluster_id
@@ -352,7 +370,8 @@ class SimNode:
             if to in self._callers:
                 assert TO_CALLERS.issuperset(map(type, messages)), f"{to} is told {messages}"
             once = not REQUESTS.isdisjoint(map(type, messages))
-            frames = encode_batches(greeting, messages)
+            frames = list(encode_batches(greeting, messages, config.BATCH_BYTES_TARGET))
+            self.cost.add(sum(map(len, frames)), len(messages))
             handed = bool(machine) and network.send(self.label, machine, frames, once=once)
             if not handed and isinstance(to, str):
                 lost.append(NodeId(to))

@@ -61,16 +61,19 @@ class SimSdk:
         parameters: dict[str, Any],
         via: int = 0,
         then: Callable[[SdkCall], object] = bool,
+        first: str = "",
     ) -> SdkCall:
-        """Begin a call at the member with this number. `then` is told of its end."""
+        """Begin a call at the member with this number, or at the node `first`. `then` is told of its end."""
         world = self._world
         invocation = 0 if self._one_id else world.clients.next_number()
         call = SdkCall(operation, parameters, invocation, world.timeline.now)
         self.waiting += 1
-        self._attempt(call, via, then)
+        self._attempt(call, via, then, first)
         return call
 
-    def _attempt(self, call: SdkCall, via: int, then: Callable[[SdkCall], object]) -> None:
+    def _attempt(
+        self, call: SdkCall, via: int, then: Callable[[SdkCall], object], at: str = ""
+    ) -> None:
         world, number = self._world, len(call.errors)
 
         def hear(body: object) -> None:
@@ -87,7 +90,7 @@ class SimSdk:
                 then(call)
 
         call.signed_s.append(world.wall_ms // 1_000)
-        node = world.node(world.ring.members[via % len(world.ring.members)].id)
+        node = world.node(at or world.ring.members[via % len(world.ring.members)].id)
         world.timeline.after(tenths(self._timeout_ms if node.up else 1), hear, None)
         if node.up:
             node.door.connect_http().post(http_request(call, number + 1, world.wall_ms), hear)

@@ -151,6 +151,7 @@ class World(Ground):
         assert name not in self.nodes
         self.trace.note("add", name)
         node = self.nodes[NodeId(name)] = SimNode(NodeId(name), self._around, self.ring)
+        node.cost.charged = self.node(self.names[0]).cost.charged
         self.names = tuple(self.nodes)
         return node
 
@@ -223,6 +224,11 @@ class World(Ground):
     def now_ms(self) -> float:
         """The time in milliseconds."""
         return millis(self.timeline.now)
+
+    def charge_turns(self, *, charged: bool = True) -> None:
+        """From now on turns take time (`costs.py`), or none."""
+        for node in self.nodes.values():
+            node.cost.charged = charged
 
     def run(self, ms: float) -> None:
         """Let time pass."""

@@ -103,6 +103,26 @@ def test_the_checker_judges_many_appends_of_unknown_outcome(value, fits) -> None
     assert (unserializable([*appends, read]) is None) == fits
 
 
+@pytest.mark.parametrize(
+    ("first_read", "lingers", "fits"),
+    [(b"k", True, True), (b"k", False, False), (b"x", False, True)],
+)
+def test_a_finished_flush_explains_no_later_loss(first_read, lingers, fits) -> None:
+    def transaction(at, told, *words):
+        return Transaction(
+            client="c", commands=(words,), told=told, invoked=at, ended=at + 1, lingers=lingers
+        )
+
+    history = [
+        transaction(0, [b"OK"], b"MSET", b"k", b"1", b"x", b"1"),
+        transaction(2, UNSURE, b"FORGET", b"k"),
+        transaction(4, [b"1"], b"GET", first_read),
+        transaction(6, [None], b"GET", b"k"),
+    ]
+
+    assert (unserializable(history) is None) == fits
+
+
 def test_the_checker_is_quick_beside_many_appends_that_nobody_has_read() -> None:
     def transaction(at, told, *words):
         return Transaction(client="c", commands=(words,), told=told, invoked=at, ended=at + 1)
