@@ -92,10 +92,9 @@ class Declarations:
         )
 
     def on_ask_declarations(self, sender: NodeId, ask: AskDeclarations) -> None:
-        """Tell a member what this node knows."""
-        if self._local.protocol >= DECLARATIONS_PROTOCOL:
-            answer = MemberDeclarations(ask.rid, self._caches.entries, self._counts)
-            self._local.outbox.tell(sender, answer)
+        """Tell a member what this node knows. It may have seen the end of an upgrade before this node."""
+        answer = MemberDeclarations(ask.rid, self._caches.entries, self._counts)
+        self._local.outbox.tell(sender, answer)
 
     @property
     def _counts(self) -> bool:
