@@ -711,6 +711,10 @@ class Session:
                 call.hedge_at = inf
             elif now < call.sent_at + delay_s:
                 call.hedge_at = call.sent_at + delay_s
+            elif stranger := self._stranger_for(call):
+                if stranger not in self._routes.greeted:
+                    self._knock(stranger)
+                call.hedge_at = now + KNOCK_S
             elif self._next_nodes(call) and hedges.grants(call, now):
                 self._ask_another(call)
             else:
@@ -728,6 +732,16 @@ class Session:
             return True
         others = self._next_nodes(call)
         return bool(others) and self.hedges.is_safe(call, others[0], met=self.knows_time(others[0]))
+
+    def _stranger_for(self, call: Call) -> str:
+        """The node that has to greet before a conditional put is hedged there; empty if none has to.
+
+        The conflict of a node that is too old for hedges would leave the write in doubt.
+        """
+        if call.state is not SENT or type(call.ask) is not Put or not call.ask.condition:
+            return ""
+        second = self._next_nodes(call)[0]
+        return "" if self.knows_time(second) else second
 
     def _passed_over(self, call: Call) -> tuple[str, ...]:
         """The nodes to which a late request does not go next."""

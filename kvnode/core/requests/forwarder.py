@@ -287,6 +287,11 @@ class Forwarder:
 
     def _on_failure(self, request: Forwarded, failed: Failed) -> None:
         local = self._local
+        ask = request.ask
+        first = type(ask) is Put and can_be_fenced(ask) and not ask.retry
+        if first and failed.error == Error.CONFLICT and local.protocol >= HEDGING_PROTOCOL:
+            # That attempt has left no trace, and all the others that its owner doubts are ours.
+            failed = replace(failed, maybe_applied=False)
         stops = failed.message == STOPPING
         by_others = request.maybe_applied
         request.maybe_applied |= failed.maybe_applied and not stops

@@ -137,6 +137,20 @@ def test_a_write_that_follows_its_read_at_once_is_not_probed(s, idle_s, probed):
     assert isinstance(request, Hello) == probed
 
 
+@pytest.mark.parametrize("hedges", [False, True])
+def test_a_conditional_put_is_hedged_only_where_the_second_node_has_agreed(s, hedges):
+    s.lost(SECOND)
+    s.time += 2
+    start(s, lock(s))
+    s.take()
+    hedge(s)
+    (hello,) = s.take()[SECOND]
+    s.receive(SECOND, [replace(welcome(rid=hello.rid), hedges=hedges)])
+    s.tick(s.now + 0.02)
+    s.hedge()
+    assert (SECOND in s.take()) == hedges
+
+
 def test_a_refused_hedge_goes_on_to_the_third_owner(s):
     _, _, second = hedged(s, get(s))
     s.receive(SECOND, [Failed(second.rid, 1, Error.REFUSED, "no")])

@@ -67,6 +67,20 @@ def test_a_forwarder_passes_a_final_conflict_on_at_once():
     assert get(world, first).values == []
 
 
+def test_a_forwarder_waits_for_both_conflicts_if_its_hedge_sets_no_fence(monkeypatch):
+    """The owners have not yet heard that all members are upgraded."""
+    monkeypatch.setattr("kvnode.core.registers.proposal.FENCING_PROTOCOL", 1_000)
+    world = held(nodes=5)
+    first = world.owners("k")[0]
+    world.pause(first)
+    call = attempts(world)(world.stranger("k"))
+    world.run(150)
+    assert not call.done()
+    world.resume(first)
+    failed = world.wait(call).failed
+    assert (failed.error, failed.maybe_applied) == (Error.CONFLICT, False)
+
+
 def test_a_fence_outlasts_the_expiry_of_its_value():
     world = held()
     world.wait(put(world, "ann", ttl_ms=500))
