@@ -133,7 +133,7 @@ def _interpreter() -> Interpreter:
         from kvnode.shell.lua.interpreter import Interpreter
     except ImportError as error:
         raise Invalid("scripts need the package lupa", "pip install 'kvctl[scripts]'") from error
-    return Interpreter()
+    return Interpreter(secret=0)
 
 
 class SimTools:

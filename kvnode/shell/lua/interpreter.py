@@ -124,7 +124,8 @@ def _shebang(source: bytes) -> tuple[bytes, bool]:
 class Interpreter:
     """One state of Lua, for all scripts of a node."""
 
-    def __init__(self) -> None:
+    def __init__(self, secret: int | None = None) -> None:
+        """secret: what the random numbers of scripts follow from. Only the simulator chooses it."""
         self._lua = lua = LuaRuntime(
             encoding=None,
             register_eval=False,
@@ -136,7 +137,7 @@ class Interpreter:
         self._refusals: dict[bytes, Problem] = {}
         """The errors that the running script was given and Redis would not give, by their texts."""
         self._cjson = Cjson(lua, None)
-        self._secret = secrets.randbits(62)
+        self._secret = secrets.randbits(62) if secret is None else secret
         self._random = Rand48(0)
         redis: dict[str, Callable[..., Any]] = {
             "sha1hex": _sha1hex,

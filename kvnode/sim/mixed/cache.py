@@ -24,6 +24,7 @@ from kvnode.sim.mixed.declarations import CacheOperator
 from kvnode.sim.mixed.listeners import STEP_MS, fate_of, node_for
 from kvnode.sim.mixed.plan import CACHE_DATABASE
 from kvnode.sim.world.clock import derive, tenths
+from kvnode.sim.world.costs import SCALE
 from kvnode.sim.world.door import GuestWire
 from kvnode.sim.world.world import World
 
@@ -57,6 +58,8 @@ class CacheClients:
         stock = [b"%b%d" % (prefix, number) for number in range(STOCK_KEYS)] if case.charges else []
         self._keys = KEYS + stock
         self._may_fail = not case.calm or bool(case.size_limits)
+        self._shrunk = SCALE if case.charges else 1
+        """Clients keep their real sizes where a byte stands for many: they would overload the nodes."""
         self._values = 0
         self._open = 0
         if upgrades(case):
@@ -151,7 +154,7 @@ class CacheClients:
         """A new value. It may exceed `max_pair_bytes` once every owner has to take that."""
         self._values += 1
         sizes = VALUE_BYTES if self._operator.all_must_know else VALUE_BYTES[:-1]
-        return (b"v%d" % self._values).ljust(size or self._rng.choice(sizes), b".")
+        return (b"v%d" % self._values).ljust(size or self._rng.choice(sizes) // self._shrunk, b".")
 
     def _send(
         self,

@@ -56,7 +56,7 @@ class RandomCommands:
         self._pair_bytes = pair_bytes
         self._adds = rng.choice((b"RPUSH", b"SADD", b"SADD", *WHOLE))
         self.keys = [name + b":a", name + b":b"]
-        self._text = name + b":text"
+        self.text = name + b":text"
 
     def _element(self) -> bytes:
         return b"element%02d" % self._rng.randrange(100)
@@ -75,14 +75,14 @@ class RandomCommands:
 
     def read_all(self) -> list[Words]:
         """Read every key."""
-        return [*map(self._whole, self.keys), (b"STRLEN", self._text)]
+        return [*map(self._whole, self.keys), (b"STRLEN", self.text)]
 
     def on_one_key(self) -> Words:
         """A command that a pipeline keeps in order, whatever its outcome is."""
         rng, key = self._rng, self._rng.choice(self.keys)
         count = b"%d" % rng.choice((3, 40))
         choices = [self._whole(key)] * 6
-        choices += [self.add(key), self.add(key), (b"DEL", key), (b"APPEND", self._text, b".")]
+        choices += [self.add(key), self.add(key), (b"DEL", key), (b"APPEND", self.text, b".")]
         if self._adds == b"RPUSH":
             choices += [(b"LTRIM", key, b"3", b"-1"), (b"LPOP", key, count)]
             choices.append((b"LREM", key, b"0", self._element()))
@@ -92,11 +92,15 @@ class RandomCommands:
             choices.append((b"HMGET", key, *(self._element() for _ in range(int(count)))))
         if not rng.randrange(20):
             large = b"x" * self._pair_bytes
-            choices = [self.add(key, large), (b"APPEND", self._text, large)]
+            choices = [self.add(key, large), (b"APPEND", self.text, large)]
         return rng.choice(choices)
 
-    def of_any_kind(self) -> Words:
-        """The same, or a command with several keys or none."""
+    def unit(self, size: int) -> list[Words]:
+        """So many commands of any kind. Mostly a write comes first, which no later command can hide."""
+        commands = [self._of_any_kind() for _ in range(size)]
+        return [(b"APPEND", self.text, b"."), *commands] if self._rng.randrange(4) else commands
+
+    def _of_any_kind(self) -> Words:
         rng, (a, b) = self._rng, self._rng.sample(self.keys, 2)
         if rng.randrange(3):
             return self.on_one_key()
@@ -140,9 +144,9 @@ class SizeClient:
         elif (form := rng.choice(FORMS)) == "pipeline":
             self._pipeline(node, [commands.on_one_key() for _ in range(rng.randint(1, 5))])
         elif form == "multi":
-            self._multi(node, [commands.of_any_kind() for _ in range(rng.choice((2, 2, 3, 3, 8)))])
+            self._multi(node, commands.unit(rng.choice((1, 1, 2, 2, 3, 8))))
         else:
-            self._script(node, form, [commands.of_any_kind() for _ in range(rng.randint(2, 3))])
+            self._script(node, form, commands.unit(rng.randint(1, 2)))
 
     def _send(self, node: NodeId, packet: list[Words], then: Callable[[list[Any]], None]) -> None:
         replies: list[Any] = []
@@ -172,7 +176,7 @@ class SizeClient:
             self._next()
 
         source = (SCRIPT % call.encode()).ljust(self._rng.choice((0, 0, 0, 0, 500)))
-        keys = self._commands.keys[: self._rng.choice((1, 2, 2))]
+        keys = [*self._commands.keys, self._commands.text][: self._rng.choice((1, 3, 3))]
         args = [word for words in commands for word in (b"%d" % len(words), *words)]
         self._send(node, [(b"EVAL", source, b"%d" % len(keys), *keys, *args)], on_replies)
 

@@ -270,6 +270,7 @@ class SimNode:
         self._driver.turn(now_ms, self.clock.wall(now), disk.durable, arrived)
         if took := self.cost.end():
             self._busy_until = now + took
+            self.local.budget.busy_us += 100 * took
             self._debts.postpone(took)
         if node.halt:
             return self.crash(node.halt)
