@@ -86,7 +86,7 @@ class Churn:
     def wrong(self) -> Iterator[tuple[bytes, object]]:
         """Keys that were deleted and are back, or were written and are gone."""
         world = self._world
-        for (key, mode), values in self.expected.items():
+        for (key, mode), values in list(self.expected.items()):  # writes go on meanwhile
             call = world.wait(world.get(key, world.owners(key)[0], mode=mode))
             if not isinstance(call.result, Got) or call.values != values:
                 yield key, call.result
