@@ -296,7 +296,7 @@ def test_registers_that_nobody_repairs_never_converge(
 def the_own_value_wins(patch: pytest.MonkeyPatch) -> None:
     """This node's own value is believed, whatever the others accepted later."""
     learn = Round.learn
-    patch.setattr(Round, "learn", lambda one, told: None if one.thorough else learn(one, told))
+    patch.setattr(Round, "learn", lambda one: None if one.thorough else learn(one))
 
 
 def repair_proposes_without_promises(patch: pytest.MonkeyPatch) -> None:
