@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from kvnode.config import Settings
 from kvnode.core.values.consensus import known_of
+from kvnode.protocol.authors import Author
 from kvnode.protocol.messages import Got, Written
 from kvnode.protocol.types import time_to_wall
 from kvnode.sim.cases.breaker import Breaker
@@ -35,6 +36,7 @@ class Churn:
     def __init__(self, world: World, rate: float) -> None:
         self._world, self._each = world, tenths(1_000 / rate)
         self._rng = derive(world.seed, "churn")
+        self._author = Author(derive(world.seed, "churn author"))
         self.began: dict[bytes, float] = {}
         """Short-lived key -> when it was first used, in ms."""
         self.expected: dict[tuple[bytes, str], list[bytes]] = {}
@@ -45,6 +47,8 @@ class Churn:
     def _put(self, key: bytes, value: bytes | None, mode: str, **more: object) -> Call:
         world = self._world
         up = [member.id for member in world.ring.members if world.serves(member.id)]
+        if mode == "eventual":  # only a name lets a context cover all attempts at a write
+            more["name"] = self._author.name(key, world.wall_ms, alone=True)
         return world.put(key, value, self._rng.choice(up or world.names), mode=mode, **more)
 
     def _begin(self, number: int) -> None:
