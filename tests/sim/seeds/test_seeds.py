@@ -216,7 +216,7 @@ PLANTED: dict[Callable[[pytest.MonkeyPatch], None], int] = {
     a_retry_covers_what_it_finds: 5,
     repeated_answers_count: 30,
     hints_are_forgotten_at_a_restart: 10,
-    hints_go_once_sent: 80,
+    hints_go_once_sent: 40,
     fallbacks_count_in_quorum_mode: 40,
     exchanges_end_at_the_root: 20,
 }
@@ -225,6 +225,14 @@ PLANTED: dict[Callable[[pytest.MonkeyPatch], None], int] = {
 SHAPES = {
     replies_show_what_is_not_durable: LOUD,
     repeated_answers_count: LOUD,
+    # Long outages leave writes with fallbacks alone, and among many keys few are overwritten.
+    hints_go_once_sent: Shape(
+        clients=8,
+        keys=40,
+        operations=300,
+        think_ms=(0, 200),
+        faults=Chances(lasts_ms=(500, 2_000), weights=(3, 0, 1, 0, 0, 0, 1, 0)),
+    ),
 }
 """What a bug needs to show: much at once."""
 
