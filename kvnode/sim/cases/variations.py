@@ -56,6 +56,8 @@ WHEN_MIXED = (
     "clients at a starting node",
     "memcached commands",
     "lowered budgets",
+    "forwarded transactions",
+    "transactions taken back",
     "merged keys",
     "scheduled backups",
     "expired backups",
@@ -174,5 +176,7 @@ def happened(world: World, case: Case) -> dict[str, int]:
         counts["reaped records"] += counters["reaped"]
         counts["reaped registers"] += counters["registers_reaped"]
         counts["second rounds"] += counters["second_rounds"]
+        counts["forwarded transactions"] += counters["transactions_forwarded"]
+        counts["transactions taken back"] += counters["transactions_taken_back"]
         counts["clean stops"] += machine.clean_stops
     return dict(sorted((+counts).items()))

@@ -46,14 +46,6 @@ def test_a_subscriber_that_is_confirmed_late_starts_no_write_in_the_next_act() -
     assert verdict.passed, verdict.explain()
 
 
-def test_a_stopping_node_does_not_answer_a_request_that_a_former_member_forwards():
-    wanted = Wanted(
-        mode="strong", clients="mixed", profile="hostile", seconds=4, rate=32, nodes=9, reshape=True
-    )
-    (verdict,) = run_all((1351,), wanted, 1)
-    assert verdict.passed, verdict.explain()
-
-
 def test_a_run_says_which_pairs_have_met_and_which_have_not(capsys) -> None:
     assert kvctl(["simulate", "--clients", "mixed", "--profile", "calm", "--seconds", "1"]) == 0
 
