@@ -141,7 +141,7 @@ class Operations:
         """Whether a key has a value. The options are those of `get`."""
         if misspelt:
             raise no_such_option(Operations.exists, misspelt)
-        return requests.item_of(self._do(via, timeout, requests.get, key, r, mode)).found
+        return requests.has_value(self._do(via, timeout, requests.get, key, r, mode))
 
     def put(
         self,

@@ -137,7 +137,7 @@ class AsyncOperations:
         """Whether a key has a value. The options are those of `get`."""
         if misspelt:
             raise no_such_option(AsyncOperations.exists, misspelt)
-        return requests.item_of(await self._do(via, timeout, requests.get, key, r, mode)).found
+        return requests.has_value(await self._do(via, timeout, requests.get, key, r, mode))
 
     async def put(
         self,

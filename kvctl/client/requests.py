@@ -352,6 +352,15 @@ def item_of(call: Call) -> Item:
     )
 
 
+def has_value(call: Call) -> bool:
+    """Whether a get has met a value, even one that it cannot return. Raises any other error."""
+    from kvnode.protocol.redis.pages import NO_SINGLE_VALUE
+
+    if isinstance(call.outcome, Invalid) and NO_SINGLE_VALUE in call.outcome.message:
+        return True
+    return item_of(call).found
+
+
 def found(item: Item) -> Item:
     """The item itself, if it has a value. Raises `NotFound` otherwise."""
     if not item.found:

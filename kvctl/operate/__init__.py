@@ -14,6 +14,7 @@ load.py         steady writes that are read back and counted, `kvctl load`
 browse.py       a search for keys or items, page by page
 editing.py      a value on its way to an editor and back; `fields.py` for one field
 parts.py        streams and large collections, read and written in parts
+copying.py      writes copied values: their modes, siblings, parts and retries
 changes.py      replaces, deletes and renames a key, and undoes a change
 deletions.py    reports a deletion by prefix to the audit trail
 activity.py     asks for hot keys and slow requests; scans for large keys

@@ -8,7 +8,7 @@ from __future__ import annotations
 import time
 
 from kvctl.client.blocking import Client
-from kvctl.client.errors import Invalid, Refused
+from kvctl.client.errors import Invalid, KvError, Refused
 from kvctl.facts.annotations import entries_of
 from kvctl.facts.caches import caches_of
 from kvctl.facts.health import reports_of
@@ -17,6 +17,14 @@ from kvnode import config
 from kvnode.protocol.annotations import ANNOTATIONS_PROTOCOL
 from kvnode.protocol.caches import MEMCACHED_DATABASE, budget_name, memcached_database_in
 from kvnode.protocol.requests import ClusterReport
+
+
+def is_cache(client: Client) -> bool:
+    """Whether the client's database is known to be a cache, which takes strong writes only."""
+    try:
+        return client.db in caches_of(client.admin.status())
+    except KvError:
+        return False
 
 
 def declaring_risks(client: Client, cluster: ClusterReport, db: int) -> list[str]:

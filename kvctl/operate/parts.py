@@ -37,7 +37,7 @@ DRAFT_MS = 600_000
 
 
 class PartSpool:
-    """The parts of one collection, in a temporary file. They can be read once."""
+    """The parts of one collection, in a temporary file. Iterating over them closes it."""
 
     def __init__(self) -> None:
         self._file = tempfile.SpooledTemporaryFile(PART_BYTES)  # noqa: SIM115 -- see `close`
@@ -56,9 +56,13 @@ class PartSpool:
 
     def __iter__(self) -> Iterator[Sibling]:
         with self._file:
-            self._file.seek(0)
-            for size in self._sizes:
-                yield msgspec.msgpack.decode(self._file.read(size), type=Sibling)
+            yield from self.replay()
+
+    def replay(self) -> Iterator[Sibling]:
+        """The parts from the first one on. The file stays open."""
+        self._file.seek(0)
+        for size in self._sizes:
+            yield msgspec.msgpack.decode(self._file.read(size), type=Sibling)
 
     def close(self) -> None:
         """Discard the parts."""

@@ -17,6 +17,7 @@ said on stderr, with the key.
     exportfile.py    what an export holds, and its file with header and trailer
     exportline.py    the fields of one key in an export, or in any file that is imported
     importfile.py    tells the form of a file, and reads JSON; `importtable.py` reads CSV and TSV
+    importing.py     gathers the lines of an import into batches
     importparts.py   joins the lines of a large collection
     options.py       the arguments and options that several of these have
     salvage.py       exports what is left of a damaged data directory

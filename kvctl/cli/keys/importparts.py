@@ -6,25 +6,26 @@ gap: after a missing or a failed part, the key stays as it was.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from contextlib import closing
 from typing import TYPE_CHECKING
 
 from kvctl.cli.keys.exportline import Line
 from kvctl.client.errors import Invalid, KvError
-from kvctl.operate.parts import PartWriter
+from kvctl.operate.copying import CopiedValue
+from kvctl.operate.parts import PartSpool
 
 if TYPE_CHECKING:
     from kvctl.cli.keys.importfile import ImportEntry
-    from kvctl.client.blocking import Client
 
 
 class PartedImport:
     """One collection, from its first line on."""
 
-    def __init__(self, client: Client | None, entry: ImportEntry, first: Line) -> None:
-        """`client` is None for a trial."""
+    def __init__(self, entry: ImportEntry, first: Line) -> None:
         self.entry = entry
         self._first = first
-        self._writer = None if client is None else PartWriter(client, first.key)
+        self._spool = PartSpool()
         self._last_part = 0
         self._error: KvError | None = None
         self.expired = False
@@ -36,37 +37,33 @@ class PartedImport:
         return same and line.part > self._last_part
 
     def add(self, line: Line) -> None:
-        """Write one more part."""
+        """Keep one more part."""
         if line.part != self._last_part + 1:
             self._note_gap()
         self._last_part = line.part
         self.expired |= not line.values
-        if self._writer is not None and not (self._error or self.expired):
-            try:
-                self._writer.add(line.values[0])
-            except KvError as error:
-                self._error = error
+        if not (self._error or self.expired):
+            self._spool.add(line.values[0])
 
     def _note_gap(self) -> None:
         text = f"part {self._last_part + 1} of {self._first.parts} is missing, so none is written"
         self._error = self._error or Invalid(text)
 
-    def finish(self) -> KvError | None:
-        """No more parts come. Returns why the key was not written."""
+    def finish(
+        self, write: Callable[[int, dict[bytes, CopiedValue]], dict[bytes, KvError]]
+    ) -> KvError | None:
+        """No more parts come: write the key to its database. Returns why that was not done."""
+        key = self._first.key
         if self._last_part != self._first.parts:
             self._note_gap()
-        if self._writer is not None and not (self._error or self.expired):
-            try:
-                self._writer.finish()
-            except KvError as error:
-                self._error = error
-        if self._error or self.expired:
-            self.discard()
-        elif self._first.beside:
-            self._error = Invalid("its register is written, but not the values beside it")
-        return self._error and self._error.about(self._first.key)
+        with closing(self._spool):
+            if self._error or self.expired:
+                return self._error and self._error.about(key)
+            error = write(self._first.db, {key: CopiedValue(self._spool, strong=True)}).get(key)
+        if error is None and self._first.beside:
+            return Invalid("its register is written, but not the values beside it").about(key)
+        return error
 
     def discard(self) -> None:
-        """Delete the parts that were written."""
-        if self._writer is not None:
-            self._writer.discard()
+        """Forget the parts."""
+        self._spool.close()

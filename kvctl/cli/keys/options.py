@@ -29,8 +29,12 @@ R = Annotated[
     ),
 ]
 Mode = Annotated[
-    str,
-    typer.Option(metavar="MODE", help="eventual, quorum or strong."),
+    str | None,
+    typer.Option(
+        metavar="MODE",
+        help="eventual, quorum or strong.",
+        show_default="eventual; strong in a cache",
+    ),
 ]
 Context = Annotated[
     str | None,

@@ -5,16 +5,14 @@ and its text, and the others are written. A value that has expired meanwhile is 
 counted apart. Exit 0 only if every other line was acknowledged. Never: more than a few hundred lines
 in memory.
 
-A register replaces whatever register there is, as a plain key does. If a key exists in the other
-form, as a register instead of a plain key or the reverse, it stays as it is, and its line fails.
-The fields of a line are in `exportline.py`.
+`operate/copying.py` decides the mode of each key. The fields of a line are in `exportline.py`.
 """
 
 from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Annotated
 
@@ -29,13 +27,7 @@ from kvctl.output import Object, Stream, Table, View, schema, show, suggest, tal
 
 if TYPE_CHECKING:
     from kvctl.cli.keys.exportfile import Exported
-    from kvctl.cli.keys.exportline import Line
-    from kvctl.cli.keys.importfile import ImportEntry
-    from kvctl.cli.keys.importparts import PartedImport
-    from kvctl.client.blocking import Client
-
-CHUNK, CHUNK_BYTES = 512, 4 * 1024 * 1024
-"""A batch of puts is sent once it has so many keys, or so many bytes of values."""
+    from kvctl.cli.keys.importing import Importing
 
 
 def register(app: typer.Typer) -> None:
@@ -89,12 +81,19 @@ def export(
         del sources[1:]
 
     def counted(tick: Callable[[int], None]) -> Iterator[Exported]:
+        found = False
         for one in (one for source in sources for one in exported(source, start_of_keys)):
             if one.beside:
                 what = "a register with values of another mode beside it, which import cannot write"
                 ctl.note(f"key '{show(one.item.key)}': {what}")
             tick(one.part <= 1)
+            found = True
             yield one
+        if prefix and not found:
+            ctl.note(
+                f"no key begins with '{show(prefix)}': the argument is a prefix, "
+                "and --file names a file to write"
+            )
 
     with counting("exported", prints=file in (None, "-")) as tick:
         lines = (export_line(*one) for one in counted(tick))
@@ -146,6 +145,7 @@ def import_(
     its line names; --db redirects a file that has the keys of one database.
     """
     from kvctl.cli.keys.importfile import entries
+    from kvctl.cli.keys.importing import Importing
 
     work = Importing(None if dry_run else ctl.client(), begin, ctl.shared.db)
     started = time.monotonic()
@@ -209,122 +209,6 @@ def show_summary(ctl: Ctl, work: Importing, failed: int, dry_run: bool, took_ms:
     brief += f", {work.expired:,} have expired" if work.expired else ""
     brief += f", {tally(failed, 'line')} failed" if failed else ""
     ctl.show(View("import", data, table, brief=brief))
-
-
-class Importing:
-    """An import under way: which lines are written, and which is the next one."""
-
-    def __init__(self, client: Client | None, begin: int, target: int | None = None) -> None:
-        """`target` is the database for all keys; None for that of each line."""
-        self._target = target
-        self._db: int | None = None
-        """The database that the last line named."""
-        self._client = client
-        """None for a trial, which writes nothing."""
-        self._begin = begin
-        self._chunk: dict[bytes, tuple[ImportEntry, Line]] = {}
-        self._chunk_bytes = 0
-        self._parted: PartedImport | None = None
-        self.next_line = begin
-        """All lines before this one are done."""
-        self.imported = 0
-        self.expired = 0
-
-    def run(self, entries: Iterable[ImportEntry]) -> Iterator[tuple[ImportEntry, KvError | None]]:
-        """Write every entry, and yield what became of it, in any order."""
-        try:
-            yield from self._run(entries)
-            yield from self._finish_parts()
-        finally:
-            if self._parted is not None:
-                self._parted.discard()
-
-    def _run(self, entries: Iterable[ImportEntry]) -> Iterator[tuple[ImportEntry, KvError | None]]:
-        for entry in entries:
-            if entry.line < self._begin:
-                continue
-            try:
-                line = entry.parsed(time.time_ns() // 1_000_000)
-            except Invalid as error:
-                yield entry, error
-                continue
-            if self._parted is not None and not self._parted.continues_with(line):
-                yield from self._finish_parts()
-            if self._db not in (None, line.db):
-                if self._target is not None:
-                    text = f"it is of database {line.db}, and earlier lines are of {self._db}"
-                    yield entry, Invalid(f"{text}: --db takes the keys of one").about(line.key)
-                    continue
-                yield from self._flush()
-                self.next_line = entry.line
-            self._db = line.db
-            if line.parts:
-                yield from self._flush()
-                self._add_part(entry, line)
-                continue
-            if not line.values and not line.beside:
-                self.expired += 1
-                yield entry, None
-                continue
-            # Two lines with one key must be written in order, so they never share a batch.
-            full = len(self._chunk) >= CHUNK or self._chunk_bytes >= CHUNK_BYTES
-            if full or line.key in self._chunk:
-                yield from self._flush()
-                self.next_line = entry.line
-            self._chunk[line.key] = (entry, line)
-            self._chunk_bytes += sum(len(each.value) for each in line.values)
-        yield from self._flush()
-
-    def _add_part(self, entry: ImportEntry, line: Line) -> None:
-        from kvctl.cli.keys.importparts import PartedImport
-
-        if self._parted is None:
-            db = line.db if self._target is None else self._target
-            client = None if self._client is None else self._client.database(db)
-            self._parted = PartedImport(client, entry, line)
-            self.next_line = entry.line
-        self._parted.add(line)
-
-    def _finish_parts(self) -> Iterator[tuple[ImportEntry, KvError | None]]:
-        """Give the collection whose parts have come its key. It counts as its first line."""
-        parted, self._parted = self._parted, None
-        if parted is None:
-            return
-        error = parted.finish()
-        if error is None:
-            self.expired += parted.expired
-            self.imported += not parted.expired
-        yield parted.entry, error
-
-    def _flush(self) -> Iterator[tuple[ImportEntry, KvError | None]]:
-        """Write a batch."""
-        chunk, self._chunk, self._chunk_bytes = self._chunk, {}, 0
-        errors = self._write([line for _, line in chunk.values()])
-        for key, (entry, line) in chunk.items():
-            error = errors.get(key)
-            if error is None and line.beside:
-                left = f"{tally(line.beside, 'value')} beside it cannot be: a key has one mode"
-                error = Invalid(f"its register is written, but {left}").about(key)
-            self.imported += error is None
-            yield entry, error
-
-    def _write(self, lines: list[Line]) -> dict[bytes, KvError]:
-        """Write the first value of each line over what is there, then the second ones beside those,
-        and so on. Returns the errors by their keys.
-        """
-        errors: dict[bytes, KvError] = {}
-        place = 0
-        if self._client is None or not lines:
-            return errors
-        client = self._client.database(lines[0].db if self._target is None else self._target)
-        while lines:
-            lines = [line for line in lines if place < len(line.values) and line.key not in errors]
-            for mode, strong in (("eventual", False), ("strong", True)):
-                pairs = {line.key: line.values[place] for line in lines if line.register == strong}
-                results = client.put_many(pairs, mode=mode, siblings=place > 0)
-                errors |= {key: e for key in pairs if isinstance(e := results[key], KvError)}
-            place += 1
-        return errors
 
 
 @contextmanager

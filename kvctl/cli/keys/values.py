@@ -347,19 +347,24 @@ def cp(
         typer.Option(
             metavar="MODE",
             help="eventual, quorum or strong, for both keys.",
-            show_default="eventual; strong for a register, a hash or a value with flags",
+            show_default="eventual; strong for a cache, a register, a hash or a value with flags",
         ),
     ] = None,
 ) -> None:
     """Copy a value to another key. The copy has the same type, TTL and flags."""
-    client, given = ctl.writer(), key_mode(mode)
-    item, mode = to_change(ctl, source, given)
+    from kvctl.operate.caches import is_cache
+    from kvctl.operate.copying import CopiedValue
+
+    client, mode = ctl.writer(), key_mode(mode)
+    item, _ = to_change(ctl, source, mode)
     (only,) = only_value(ctl, item).siblings
-    if given is None:
+    if mode is None:
         # Redis and memcached clients can change registers only.
         there = client.fetch(key_bytes(target), r="one")
         strong = there.register or (item.register and only.meta != 0 and not there.found)
-        mode = "strong" if strong else "eventual"
+        if w is not None and not strong:  # nodes choose the mode only at the default quorum
+            strong = is_cache(client)
+        mode = CopiedValue((only,), strong).mode
     written = client.put(
         key_bytes(target), only, w=count(w, "w"), mode=mode, if_absent=if_absent, story=True
     )

@@ -48,7 +48,7 @@ def bench(
         float | None,
         typer.Option(metavar="N", help="Requests/s (default: no limit)."),
     ] = None,
-    mode: Mode = "eventual",
+    mode: Mode = None,
     r: R = None,
     w: W = None,
     keep: Annotated[
@@ -61,8 +61,11 @@ def bench(
     process. Latency is measured from when a request was due. Every value that is read is verified,
     and the keys are deleted at the end.
     """
+    from msgspec.structs import replace
+
     from kvctl.client.requests import count_of
     from kvctl.operate.bench import Bench, Plan
+    from kvctl.operate.caches import is_cache
 
     if op is None and workload is None:
         op = "mixed"
@@ -73,7 +76,7 @@ def bench(
         duration_s=seconds(duration),
         value_bytes=value_size,
         keys=keys,
-        mode=mode_word(mode),
+        mode=mode_word("eventual" if mode is None else mode),
         r=count_of(count(r, "r"), "r"),
         w=count_of(count(w, "w"), "w"),
         rate=rate,
@@ -82,6 +85,8 @@ def bench(
     if problem:
         raise Usage(problem)
     client = ctl.client()
+    if mode is None and is_cache(client):
+        plan = replace(plan, mode="strong")
     run = Bench(client, plan)
     live = sys.stderr.isatty()
     try:

@@ -286,7 +286,7 @@ SCAN = [
     Row("import -", 0, lambda ran: ran.json["imported"] == 1, stdin=b'{"key":"i:9","register":true,"value":"a"}\n'),
     Row("import -", 7, lambda ran: ran.json["failed"] == 1, says("line 1: key 'one'", "mode eventual"),
         stdin=b'{"key":"one","register":true,"value":"a"}\n'),
-    Row("import -", 7, lambda ran: ran.json["failed"] == 1, says("mode strong"), stdin=b'{"key":"s:0","value":"a"}\n'),
+    Row("import -", 7, lambda ran: ran.json["failed"] == 1, says("mode strong"), stdin=b'{"key":"s:0","siblings":[{"value":"a"},{"value":"b"}]}\n'),
     Row("import -", 9, lambda ran: ran.json["failed"] == 1, says("one value"),
         stdin=b'{"key":"i:8","register":true,"siblings":[{"value":"a"},{"value":"b"}]}\n'),
     Row("import - -o json", 0, data("import", lambda d: (d["imported"], d["failed"]) == (2, 0)),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import socket
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -13,8 +14,12 @@ import pytest
 
 from kvctl import Client, Invalid
 from kvctl.cli.keys.exportfile import exported
-from kvctl.client.items import Item
+from kvctl.client.errors import Indeterminate
+from kvctl.client.items import Item, Sibling
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
+from kvctl.operate.copying import CopiedValue, CopyWriter
+from kvctl.operate.parts import PartSpool, PartWriter
+from kvnode.protocol.redis.kinds import LIST, pack_collection
 from kvnode.protocol.types import Version, encode_record
 from tests.conftest import Kvctl
 
@@ -260,3 +265,56 @@ def test_the_copy_of_a_counter_is_strong_only_on_request(node) -> None:
 def test_every_prefix_that_looks_like_a_pattern_gets_a_warning(node) -> None:
     for line in ("export", "delete --prefix", "convert --prefix", "watch --for 1ms --prefix"):
         assert "taken as a prefix" in node.kvctl(*line.split(), "user:*").errors, line
+
+
+def test_a_line_without_a_mode_takes_that_of_its_key(node: Node) -> None:
+    node.redis("SET m:held 1\r\nSET m:gone 1\r\nDEL m:gone")
+    node("import", "-", stdin=b"key,value\nm:held,5\nm:gone,6\nm:new,7\n")
+    assert node.redis("INCR m:held\r\nINCR m:gone") == b":6\r\n:7\r\n"
+    assert json.loads(node("export", "m:new")) == {"key": "m:new", "value": "7"}
+
+
+@pytest.mark.parametrize(("mode", "size", "code"), [("strong", 1, 7), ("eventual", 20_000, 9)])
+def test_refused_siblings_leave_the_old_value(node: Node, mode: str, size: int, code: int) -> None:
+    node("put", mode, "old", "--mode", mode)
+    line = {"key": mode, "siblings": [{"value": "a"}, {"value": "b" * size}]}
+    assert node.kvctl("import", "-", stdin=json.dumps(line).encode()).code == code
+    assert node("get", mode, "--raw") == b"old"
+
+
+def test_import_cp_and_bench_work_in_a_cache(node: Node) -> None:
+    node("cache", "set", "9", "64MB", "--yes")
+    node("--db", "9", "import", "-", stdin=b"key,value\na,1\n")
+    node("--db", "9", "cp", "a", "b")
+    assert "leave r and w out" in node.kvctl("--db", "9", "cp", "b", "c", "-w", "1").errors
+    assert node("--db", "9", "get", "b", "--raw") == b"1"
+    flags = "--keys", "5", "--duration", "100ms", "--rate", "50", "--json"
+    assert json.loads(node("--db", "9", "bench", *flags))["mode"] == "strong"
+
+
+def test_a_part_whose_reply_is_lost_is_in_the_list_once(node: Node, monkeypatch) -> None:
+    add, errors = PartWriter.add, [None, Indeterminate("late", maybe_applied=True)]
+
+    def add_and_lose_a_reply(writer: PartWriter, part: Sibling) -> None:
+        add(writer, part)
+        if errors and (error := errors.pop(0)):
+            raise error
+
+    monkeypatch.setattr(PartWriter, "add", add_and_lose_a_reply)
+    with Client(node.address, 30, db=10) as kv, closing(PartSpool()) as parts:
+        for element in (b"a", b"b", b"c"):
+            parts.add(Sibling(pack_collection([element]), 0, 0, 0, LIST))
+        assert CopyWriter().write(kv, {b"queue": CopiedValue(parts, strong=True)}) == {}
+        assert [item.siblings[0].members for item in kv.scan()] == [[b"a", b"b", b"c"]]
+
+
+def test_a_stream_exists(node: Node) -> None:
+    node.redis("XADD x:events * door open")
+    with Client(node.address, 30) as kv:
+        assert kv.exists("x:events")
+
+
+def test_an_export_without_keys_says_that_its_argument_is_a_prefix(node: Node) -> None:
+    ran = node.kvctl("export", "all.jsonl")
+    assert (ran.code, ran.out) == (0, b"")
+    assert "is a prefix, and --file" in ran.errors
