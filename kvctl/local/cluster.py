@@ -234,6 +234,7 @@ class Cluster:
         settings = {
             "KVNODE_MAX_PAIR_BYTES": spec.max_pair or None,
             "KVNODE_ALLOW_FLUSH": spec.allow_flush,
+            "KVNODE_PRESET": spec.preset or None,
         }
         variables = {name: str(value) for name, value in settings.items() if value is not None}
         if self._isolated:

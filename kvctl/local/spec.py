@@ -68,6 +68,8 @@ class ClusterSpec(Struct, frozen=True, kw_only=True):
     """The setting `max_pair_bytes` of every node, over that of the file. 0 if no flag gave one."""
     allow_flush: bool | None = None
     """The same for `allow_flush`."""
+    preset: str = ""
+    """The same for `preset`."""
 
     @property
     def base_port(self) -> int:

@@ -14,7 +14,7 @@ from kvnode.config.healing import HINTS_PER_S_CEILING
 from kvnode.config.requests import AVOID_MS, WRITE_DEADLINE_MAX_MS, WRITE_DEADLINE_MIN_MS
 from kvnode.config.versions import PAIR_BYTES_CEILING
 
-__all__ = ["MUST_AGREE", "SHOULD_AGREE", "Settings"]
+__all__ = ["MUST_AGREE", "PRESETS", "SHOULD_AGREE", "Settings"]
 
 MUST_AGREE = ("write_deadline_ms", "grace_ms")
 """Settings on which it depends that deleted keys stay deleted."""
@@ -29,6 +29,15 @@ SHOULD_AGREE = (
     "identities_digest",
 )
 """Settings that make the outcome of a request depend on the node that it reaches."""
+PRESETS: dict[str, dict[str, int]] = {
+    "none": {},
+    "redis": {
+        "max_pair_bytes": PAIR_BYTES_CEILING,
+        "allow_flush": True,
+        "redis_cluster_enabled": False,
+    },
+}
+"""The defaults that each preset replaces."""
 
 
 class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -121,6 +130,12 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     """The plain values that one command, transaction or script may read; and its replies together with
     the strings that it writes. The node needs about five times as much memory for it."""
 
+    redis_cluster_enabled: bool = True
+    """What INFO reports as `cluster_enabled`. Some libraries choose their kind of client by it."""
+
+    preset: str = "none"
+    """One of `PRESETS`. A starting node takes from it each setting that is not given otherwise."""
+
     def lasts(self, asked_ms: int) -> int:
         """How long a request may live: as was asked, by default `deadline_ms`, never beyond the
         write deadline.
@@ -131,6 +146,8 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     def problems(self) -> list[str]:
         """What is wrong with these values, one sentence each; empty when they can be used."""
         found = []
+        if self.preset not in PRESETS:
+            found.append(f"preset must be {' or '.join(PRESETS)}, not {self.preset[:40]!r}")
         if not 1 <= self.max_pair_bytes <= PAIR_BYTES_CEILING:
             found.append(
                 f"max_pair_bytes must be 1..{PAIR_BYTES_CEILING}, not {self.max_pair_bytes}"

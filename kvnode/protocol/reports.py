@@ -235,7 +235,7 @@ class Setting(Struct, frozen=True, array_like=True, gc=False):
     name: Text
     value: bool | int | str
     source: Text
-    """`flag`, `env`, `file` or `default`."""
+    """`flag`, `env`, `file`, `preset` or `default`."""
 
 
 class DamageView(Struct, frozen=True, array_like=True, gc=False):

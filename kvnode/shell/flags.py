@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from kvnode import __version__
-from kvnode.config import Settings
+from kvnode.config import PRESETS, Settings
 from kvnode.config.tomlfile import TomlError, check_keys, convert, nearest, read_toml
 from kvnode.protocol.reports import Setting
 
@@ -122,9 +122,11 @@ def configure(typed: argparse.Namespace, environment: Mapping[str, str]) -> Conf
     flags = {name: value for name in FLAGS if (value := getattr(typed, name)) is not None}
     variables = _of_environment(environment, defaults)
     path = flags.get("config", variables.get("config"))
-    layers = {
+    of_file = _of_file(path, defaults) if path is not None else {}
+    layers: dict[str, Mapping[str, Any]] = {
         "default": defaults,
-        "file": _of_file(path, defaults) if path is not None else {},
+        "preset": PRESETS.get((of_file | variables).get("preset", ""), {}),
+        "file": of_file,
         "env": variables,
         "flag": flags,
     }

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
+from msgspec.structs import replace
 
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command
 from kvctl.cli.line.consent import agreed
@@ -24,16 +25,17 @@ from kvctl.client.errors import KvError, LaunchFailed, Refused
 from kvctl.credentials import ADMIN_IDENTITY
 from kvctl.effects import Changes, Destroys
 from kvctl.output import suggest
-from kvnode.config import PAIR_BYTES_CEILING, Settings
+from kvnode.config import PAIR_BYTES_CEILING, PRESETS, Settings
 
 if TYPE_CHECKING:
     from kvctl.local.cluster import Cluster, ClusterSpec
     from kvctl.output import Object, View
 
 NODES, N, Q, BASE_PORT = 5, 3, 256, 7001
+PRESET_NODES = {"redis": 3}
 DURABILITIES = ("fsync", "os", "none")
 ENGINES = ("sqlite", "rocksdb")
-EACH_START = ("allow_faults", "max_pair", "allow_flush")
+EACH_START = ("allow_faults", "max_pair", "allow_flush", "preset")
 """Flags that each start may choose anew, and that hold until one does."""
 
 Name = Annotated[str, typer.Option("--name", metavar="NAME", help="The cluster's name.")]
@@ -81,6 +83,13 @@ def up(
         str | None,
         typer.Option(
             "--config", metavar="FILE.toml", help="A TOML file with settings for every node."
+        ),
+    ] = None,
+    preset: Annotated[
+        str | None,
+        typer.Option(
+            metavar="NAME",
+            help="redis: three nodes, pairs of 1MB, flushes, and cluster_enabled:0. Or none.",
         ),
     ] = None,
     max_pair: Annotated[
@@ -158,8 +167,6 @@ def up(
     ] = True,
 ) -> None:
     """Start a cluster on this machine. An existing cluster restarts with its data."""
-    import msgspec
-
     from kvctl.local import cluster as local
 
     begun = time.monotonic()
@@ -184,6 +191,7 @@ def up(
         "fronts": fronts,
         "max_pair": None if max_pair is None else pair_limit(max_pair),
         "allow_flush": allow_flush,
+        "preset": preset_name(preset),
         **doors,
         **key_flags(tls_cert, tls_key, secure=secure),
     }
@@ -193,7 +201,7 @@ def up(
             # These are no properties of the data, so each start may choose other values.
             cluster.spec = with_doors(with_flags(cluster.spec, asked), doors, fronts=fronts)
             if settings:
-                cluster.spec = msgspec.structs.replace(cluster.spec, config=config_path(settings))
+                cluster.spec = replace(cluster.spec, config=config_path(settings))
         differs = contradictions(cluster, asked)
         if differs:
             # What these say is in the data of the nodes, too, and cannot change.
@@ -221,7 +229,34 @@ def up(
     took_ms = round((time.monotonic() - begun) * 1000)
     ctl.shared.retargets = True
     ctl.show(up_view(cluster, took_ms))
+    tell_preset(ctl, cluster, ready=wait)
     advise(ctl, cluster)
+
+
+def preset_name(given: str | None) -> str | None:
+    """What `--preset` names. Raises `Usage`."""
+    if given is not None and given not in PRESETS:
+        raise Usage(f"--preset must be {' or '.join(PRESETS)}, not {given!r}")
+    return given
+
+
+def tell_preset(ctl: Ctl, cluster: Cluster, *, ready: bool) -> None:
+    """Print the settings of the preset. Only a node knows which of them are overridden."""
+    from kvctl.facts.health import reports_of
+
+    preset = PRESETS.get(cluster.spec.preset)
+    if not preset:
+        return
+    shown = {name: f"{value} (unless overridden)" for name, value in preset.items()}
+    if ready:
+        with suppress(KvError), cluster.client() as client:
+            shown |= {
+                each.name: f"{each.value}{'' if each.source == 'preset' else ' (overridden)'}"
+                for report in reports_of(client.admin.status())
+                for each in report.settings
+            }
+    settings = ", ".join(f"{name} = {shown[name].lower()}" for name in preset)
+    ctl.note(f"preset {cluster.spec.preset}: {settings}")
 
 
 def make_cache(ctl: Ctl, cluster: Cluster, db: int, budget: int) -> None:
@@ -351,7 +386,7 @@ def new_spec(name: str, asked: dict[str, int | str | None]) -> ClusterSpec:
         return default if value is None else int(value)
 
     count, n, q, port = (
-        number("nodes", NODES),
+        number("nodes", PRESET_NODES.get(str(asked["preset"]), NODES)),
         number("n", N),
         number("q", Q),
         number("base_port", BASE_PORT),
@@ -388,6 +423,7 @@ def contradictions(cluster: Cluster, asked: dict[str, int | str | None]) -> str:
     """In what the flags contradict the existing cluster. Empty if they do not."""
     spec = cluster.spec
     founders = spec.bootstrap.split(",")
+    defaults = replace(Settings(), **PRESETS.get(spec.preset, {}))
     there: dict[str, int | str] = {
         # Nodes may have joined or left since then, so the number of founders is right, too.
         "nodes": len(founders) if asked["nodes"] == len(founders) else len(spec.nodes),
@@ -398,9 +434,9 @@ def contradictions(cluster: Cluster, asked: dict[str, int | str | None]) -> str:
         "base_port": spec.base_port,
         "config": spec.config,
         "allow_faults": spec.allow_faults,
-        "max_pair": spec.max_pair
-        or ("as in its file" if spec.config else Settings().max_pair_bytes),
-        "allow_flush": bool(spec.allow_flush),
+        "max_pair": spec.max_pair or ("as in its file" if spec.config else defaults.max_pair_bytes),
+        "allow_flush": defaults.allow_flush if spec.allow_flush is None else spec.allow_flush,
+        "preset": spec.preset or defaults.preset,
         "fronts": spec.fronts,
         "secure": spec.secure,
         "tls_cert": spec.tls_cert,

@@ -195,7 +195,7 @@ class About:
                 "connected_slaves": min(self._ring().n - 1, self._guide.peers_up),
             },
             "CPU": {"used_cpu_sys": f"{system:.6f}", "used_cpu_user": f"{user:.6f}"},
-            "Cluster": {"cluster_enabled": 1},
+            "Cluster": {"cluster_enabled": int(self._settings.redis_cluster_enabled)},
             "Keyspace": self.census.rows(),
         }
 
