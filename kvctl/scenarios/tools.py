@@ -141,12 +141,14 @@ class SimTools:
 
     def __init__(self) -> None:
         self._chain: BackupChain | None = None
+        # Loaded before a run changes limits: the texts of its errors are made on import.
+        self._lua = _interpreter()
 
     def library(self, world: World) -> SimSessions:
         return SimSessions(world)
 
     def evaluate(self, job: ScriptJob) -> ScriptResult:
-        return _interpreter().evaluate(job, lambda *_: True)
+        return self._lua.evaluate(job, lambda *_: True)
 
     def convert(
         self, world: World, db: int, key: bytes, keep: str | None
