@@ -594,3 +594,8 @@ def stdout() -> TextIO:
 
 Object = dict[str, Any]
 """A JSON object that is being built."""
+
+
+def without_passwords(text: str) -> str:
+    """A text whose Redis URLs have no password."""
+    return re.sub(r"(?i)(rediss?://[^\s:/]*):\S*@", r"\1@", text)

@@ -85,6 +85,8 @@ def allowed_in(path: str) -> tuple[str, ...]:
             return ("kvctl", "kvnode.protocol", "kvnode.core.values", *files)
         case ["kvctl", "render", "explain.py" | "why.py"] | ["kvctl", "backup", _]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.core.values")
+        case ["kvctl", "migrate", "assessment.py"]:
+            return ("kvctl", "kvnode.config", "kvnode.fronts.redis.table")
         case ["kvctl", "facts", "schemes.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.core.placement")
         case ["kvctl", "client" | "local" | "credentials.py", *_] | [
@@ -215,6 +217,7 @@ TOOLS = (
     "local",
     "operate",
     "backup",
+    "migrate",
     "render",
     "scenarios",
     "testing",
@@ -263,7 +266,7 @@ def test_no_import_leads_back_to_its_module() -> None:
 
 MAPPED = (
     r"kvnode/\w+(/\w+)?|"
-    r"kvctl/(client|facts|local|operate|backup|render|scenarios|testing|labs|console/(model|text)|cli(/\w+)?)"
+    r"kvctl/(client|facts|local|operate|backup|migrate|render|scenarios|testing|labs|console/(model|text)|cli(/\w+)?)"
 )
 """Folders whose first page is a map."""
 

@@ -14,6 +14,7 @@ said on stderr, with the key.
     backupcreate.py  the work of create, also with --every; `backupmerge.py` that of restore --merge
     progressbar.py   their progress bar
     transfer.py      export and import
+    redismove.py     both with the URL of a Redis; `figures.py` prints the summary
     exportfile.py    what an export holds, and its file with header and trailer
     exportline.py    the fields of one key in an export, or in any file that is imported
     importfile.py    tells the form of a file, and reads JSON; `importtable.py` reads CSV and TSV

@@ -13,17 +13,30 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
+from importlib.util import find_spec
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from kvctl.cli.keys.options import Prefix
+from kvctl.cli.keys.progressbar import counting
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage
 from kvctl.client.errors import Invalid, KvError
 from kvctl.effects import Changes, Reads
-from kvctl.output import Object, Stream, Table, View, schema, show, suggest, tally, to_json
+from kvctl.output import (
+    Object,
+    Stream,
+    Table,
+    View,
+    schema,
+    show,
+    suggest,
+    tally,
+    to_json,
+    without_passwords,
+)
 
 if TYPE_CHECKING:
     from kvctl.cli.keys.exportfile import Exported
@@ -33,7 +46,9 @@ if TYPE_CHECKING:
 def register(app: typer.Typer) -> None:
     """Add these commands."""
     command(app, Changes(host=True), "import")(import_)
-    command(app, Reads(host=lambda given: given["file"] is not None))(export)
+    command(app, Reads(host=lambda given: given["file"] is not None or given["to"] is not None))(
+        export
+    )
 
 
 def export(
@@ -55,20 +70,47 @@ def export(
             help="Keep the mode and group of a FILE that is replaced. Otherwise it gets mode 0600.",
         ),
     ] = False,
+    to: Annotated[
+        str | None,
+        typer.Option(metavar="URL", help="Copy the keys to redis://HOST:PORT, and compare."),
+    ] = None,
+    overwrite: Annotated[
+        bool, typer.Option("--overwrite", help="With --to: replace keys that Redis has already.")
+    ] = False,
 ) -> None:
     """Write keys and values as JSON Lines, for `kvctl import`.
 
     Keys are in byte order. Without --db, all databases are exported.
     """
+    if keep_permissions and file is None:
+        raise Usage("--keep-permissions needs --file")
+    if file == "":
+        raise Usage("--file needs the name of a file")
+    if overwrite and to is None:
+        raise Usage("--overwrite needs --to")
+    if to is None:
+        return export_lines(ctl, prefix, file, keep_permissions=keep_permissions)
+    if file is not None:
+        raise Usage("--to and --file cannot be used together")
+    require_redis_py()
+    from kvctl.cli.keys.redismove import export_redis
+
+    return export_redis(ctl, to, ctl.prefix(prefix), overwrite=overwrite)
+
+
+def require_redis_py() -> None:
+    """Raise `Usage` unless the library for the URL of a Redis is installed."""
+    if find_spec("redis") is None:
+        raise Usage("a Redis URL needs pip install '.[migrate]' in the source of kvctl")
+
+
+def export_lines(ctl: Ctl, prefix: str, file: str | None, *, keep_permissions: bool) -> None:
+    """Write keys to a file, or print them."""
     from kvctl.cli.keys.exportfile import exported, write_export
     from kvctl.operate.modes import databases
     from kvctl.operate.tables import list_tables
     from kvctl.render.keys import export_line, scan_row, scan_table
 
-    if keep_permissions and file is None:
-        raise Usage("--keep-permissions needs --file")
-    if file == "":
-        raise Usage("--file needs the name of a file")
     client, started = ctl.client(), time.monotonic()
     start_of_keys = ctl.prefix(prefix)
     sources = list(databases(client)) if ctl.shared.db is None else [client]
@@ -91,8 +133,8 @@ def export(
             yield one
         if prefix and not found:
             ctl.note(
-                f"no key begins with '{show(prefix)}': the argument is a prefix, "
-                "and --file names a file to write"
+                f"no key begins with '{show(without_passwords(prefix))}': the argument is a prefix, "
+                "and --file or --to names where to write"
             )
 
     with counting("exported", prints=file in (None, "-")) as tick:
@@ -129,7 +171,10 @@ def export(
 def import_(
     ctl: Ctl,
     file: Annotated[
-        str, typer.Argument(metavar="FILE|-", show_default=False, help="A file, or - for stdin.")
+        str,
+        typer.Argument(
+            metavar="FILE|-", show_default=False, help="A file, - for stdin, or redis://HOST:PORT."
+        ),
     ],
     begin: Annotated[
         int, typer.Option("--from", metavar="LINE", min=1, help="Begin with this line.")
@@ -138,12 +183,25 @@ def import_(
         bool, typer.Option("--dry-run", help="Read every line, report bad ones, write nothing.")
     ] = False,
 ) -> None:
-    """Load keys from an export, or a JSON, CSV or TSV file.
+    """Load keys from an export, a JSON, CSV or TSV file, or Redis.
 
     The file may be gzipped. Invalid lines are reported and skipped, and the exit code is then 9.
     Expired keys are skipped. Use --from to resume after Ctrl-C. Each key goes to the database that
-    its line names; --db redirects a file that has the keys of one database.
+    its line names; --db redirects a file that has the keys of one database. With a Redis URL,
+    --dry-run says whether the application can move.
     """
+    if not file.lower().startswith(("redis://", "rediss://")):
+        return import_lines(ctl, file, begin, dry_run=dry_run)
+    if begin != 1:
+        raise Usage("--from is for files: an import from Redis can simply be run again")
+    require_redis_py()
+    from kvctl.cli.keys.redismove import assess_redis, import_redis
+
+    return assess_redis(ctl, file) if dry_run else import_redis(ctl, file)
+
+
+def import_lines(ctl: Ctl, file: str, begin: int, *, dry_run: bool) -> None:
+    """Write the keys of a file."""
     from kvctl.cli.keys.importfile import entries
     from kvctl.cli.keys.importing import Importing
 
@@ -209,22 +267,3 @@ def show_summary(ctl: Ctl, work: Importing, failed: int, dry_run: bool, took_ms:
     brief += f", {work.expired:,} have expired" if work.expired else ""
     brief += f", {tally(failed, 'line')} failed" if failed else ""
     ctl.show(View("import", data, table, brief=brief))
-
-
-@contextmanager
-def counting(what: str, *, prints: bool = False) -> Iterator[Callable[[int], None]]:
-    """Show a count on stderr while the command runs, on a terminal only.
-
-    prints: the command prints data meanwhile. If that goes to the terminal, there is no count.
-    """
-    if not sys.stderr.isatty() or (prints and sys.stdout.isatty()):
-        yield lambda _: None
-        return
-    from rich.console import Console
-    from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
-
-    console = Console(stderr=True)
-    columns = (SpinnerColumn(), TextColumn("{task.completed:,.0f} " + what), TimeElapsedColumn())
-    with Progress(*columns, console=console, transient=True, redirect_stdout=False) as progress:
-        task = progress.add_task(what, total=None)
-        yield lambda n: progress.advance(task, n)

@@ -25,6 +25,7 @@ NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
 
 def tell(error: KvError, *, as_json: bool) -> None:
     """Print an error on stderr. If that is closed or full, the exit code has to do."""
+    error.message = output.without_passwords(error.message)
     lines = [_object(error)] if as_json else _lines(error)
     with suppress(OSError):
         print("\n".join(lines), file=sys.stderr, flush=True)
@@ -84,7 +85,7 @@ def bug(error: Exception, argv: list[str]) -> Bug:
 
     words = [
         word if word.startswith("-") or i < 2 else f"<{len(word)} characters>"
-        for i, word in enumerate(argv)
+        for i, word in enumerate(map(output.without_passwords, argv))
     ]
     text = f"kvctl {__version__}, Python {sys.version}\nargv: {words}\n\n" + "".join(
         traceback.format_exception(error)

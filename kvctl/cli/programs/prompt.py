@@ -40,6 +40,7 @@ from kvctl.cli.line.signals import ending
 from kvctl.cli.line.slots import slot_of
 from kvctl.client import endpoints
 from kvctl.client.errors import KvError
+from kvctl.output import without_passwords
 
 LOOK_S = 2.0
 """How often the state of the cluster is read."""
@@ -93,6 +94,13 @@ class ShellPrompt:
         print_formatted_text(told, style=STYLE, file=sys.stderr)
 
 
+class RedactedHistory(FileHistory):
+    """A history whose file does not get the password of a URL."""
+
+    def store_string(self, string: str) -> None:
+        super().store_string(without_passwords(string))
+
+
 def history() -> History:
     """The lines of earlier shells. Without a place to keep them, those of this one."""
     path = endpoints.home() / "history"
@@ -101,7 +109,7 @@ def history() -> History:
         os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600))
     except OSError:
         return InMemoryHistory()
-    return FileHistory(path)
+    return RedactedHistory(path)
 
 
 class ClusterState:

@@ -1,0 +1,9 @@
+"""Moves data in from other servers, and out again (docs/moving.md).
+
+migration.py   copies a database in either direction, and compares both sides. Read this first
+values.py      a key on its way, its fingerprint, and what both sides can do
+ourside.py     a database of the cluster
+redisside.py   a database of Redis; `redisreads.py` and `rediswrites.py` have the commands of each type
+server.py      the URL of a Redis, and the connections to its primaries
+assessment.py  whether a move will work, for --dry-run
+"""

@@ -1,0 +1,93 @@
+"""A database of the cluster as one side of a migration. It writes strong keys."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from itertools import islice
+
+from kvctl.client.blocking import Client
+from kvctl.client.errors import Conflict, Invalid, KvError
+from kvctl.client.items import Item
+from kvctl.client.operations import PASSING
+from kvctl.migrate.values import KeyValue, Unreadable
+from kvctl.operate.copying import RETRY_PAUSES_S, CopiedValue, CopyWriter
+from kvctl.operate.parts import is_no_single_value, read_parts
+from kvnode.config import KEY_BYTES_MAX
+
+READ_KEYS = 128
+"""How many values are read together."""
+
+
+class ClusterSide:
+    """A `MigrationSide` for the keys that begin with a prefix."""
+
+    def __init__(self, client: Client, prefix: bytes = b"") -> None:
+        self.db = client.db
+        self._client = client
+        self._prefix = prefix
+        self._writer = CopyWriter()
+        self._of_two_modes: set[bytes] = set()
+        """The strong keys of the last batch with an eventual value beside them. Only a scan shows that."""
+
+    def batches(self) -> Iterator[list[bytes]]:
+        # A tombstone in a scan may be a failed proposal, over a chosen value.
+        items = self._client.scan(self._prefix, deleted=True)
+        while batch := list(islice(items, READ_KEYS)):
+            self._of_two_modes = {i.key for i in batch if i.register and len(i.siblings) > 1}
+            yield [item.key for item in batch]
+
+    def existing(self, keys: Sequence[bytes]) -> set[bytes]:
+        return {key for key, _ in self._items(keys)}
+
+    def read(self, keys: Sequence[bytes]) -> Iterator[KeyValue | Unreadable]:
+        for key, item in self._items(keys):
+            if key in self._of_two_modes:
+                yield Unreadable(key, "it has values of two modes; kvctl convert keeps one")
+            elif item is None:
+                yield from self._read_large(key)
+            elif len(item.siblings) > 1:
+                yield Unreadable(key, f"it has {len(item.siblings)} siblings; merge them first")
+            else:
+                (value,) = item.siblings
+                yield KeyValue(key, (value,), "its memcached flags" if value.flags else "")
+
+    def _read_large(self, key: bytes) -> Iterator[KeyValue | Unreadable]:
+        try:
+            parts = read_parts(self._client, key)
+        except Conflict:
+            parts = None
+        if parts is None:
+            yield Unreadable(key, "it changed while it was read")
+            return
+        with closing(parts):
+            yield KeyValue(key, parts)
+
+    def _items(self, keys: Sequence[bytes]) -> Iterator[tuple[bytes, Item | None]]:
+        """The keys that have a value; None for one that must be read in parts."""
+        for start in range(0, len(keys), READ_KEYS):
+            batch = keys[start : start + READ_KEYS]
+            items = self._client.get_many(batch)
+            for pause in RETRY_PAUSES_S:
+                if failed := [key for key in batch if isinstance(items[key], PASSING)]:
+                    time.sleep(pause)
+                    items |= self._client.get_many(failed)
+            for key in batch:
+                item = items[key]
+                if is_no_single_value(item):
+                    yield key, None
+                elif isinstance(item, Invalid) and not 0 < len(key) <= KEY_BYTES_MAX:
+                    continue
+                elif isinstance(item, KvError):
+                    raise item
+                elif item.found:
+                    yield key, item
+
+    def write(self, values: Sequence[KeyValue]) -> dict[bytes, str]:
+        copies = {value.key: CopiedValue(value.content, strong=True) for value in values}
+        errors = self._writer.write(self._client, copies)
+        for error in errors.values():
+            if isinstance(error, PASSING):
+                raise error
+        return {key: error.message for key, error in errors.items()}
