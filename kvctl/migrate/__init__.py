@@ -6,4 +6,5 @@ ourside.py     a database of the cluster
 redisside.py   a database of Redis; `redisreads.py` and `rediswrites.py` have the commands of each type
 server.py      the URL of a Redis, and the connections to its primaries
 assessment.py  whether a move will work, for --dry-run
+tableport.py   reads and writes the items of a table through a node's DynamoDB port
 """

@@ -136,10 +136,7 @@ def write_export(
     if incomplete:
         header |= {"version": INCOMPLETE_VERSION, "incomplete": incomplete}
     count, keys, digest = 0, 0, hashlib.sha256()
-    with ExitStack() as stack:
-        file: IO[bytes] | gzip.GzipFile = stack.enter_context(_replacing(path, keep_permissions))
-        if path.lower().endswith(".gz"):
-            file = stack.enter_context(gzip.GzipFile("", "wb", 6, file))
+    with output_file(path, keep_permissions) as file:
         file.write(f"{to_json(header)}\n".encode())
         for line in lines:
             raw = f"{to_json(line)}\n".encode()
@@ -150,6 +147,16 @@ def write_export(
         trailer: Object = {"format": FORMAT, "count": count, "sha256": digest.hexdigest()}
         file.write(f"{to_json(trailer)}\n".encode())
     return keys, digest.hexdigest()
+
+
+@contextmanager
+def output_file(path: str, keep_permissions: bool) -> Iterator[IO[bytes] | gzip.GzipFile]:
+    """A file that appears whole or not at all. It is compressed if its name ends in `.gz`."""
+    with ExitStack() as stack:
+        file: IO[bytes] | gzip.GzipFile = stack.enter_context(_replacing(path, keep_permissions))
+        if path.lower().endswith(".gz"):
+            file = stack.enter_context(gzip.GzipFile("", "wb", 6, file))
+        yield file
 
 
 @contextmanager

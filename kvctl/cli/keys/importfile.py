@@ -19,6 +19,7 @@ import re
 import tempfile
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import cache, partial
 from itertools import islice
 from typing import IO, TYPE_CHECKING, NamedTuple, TypeAlias
@@ -94,13 +95,27 @@ def entries(file: IO[bytes], name: str, note: Callable[[str], None]) -> Iterator
 
     note: is told what was assumed of the file.
     """
+    with _opened(file) as source:
+        read, check_first = _form(source, name, note)
+        if check_first or file.seekable():
+            for _ in read(source.text()):
+                continue
+        yield from read(source.text(last=True))
+
+
+def text_lines(file: IO[bytes]) -> Lines:
+    """The lines of a file that are not empty, unpacked and decoded as above. Raises `Invalid`."""
+    with _opened(file) as source:
+        for number, line in _lines(source.text(last=True)):
+            if line := line.strip(_SPACE):
+                yield number, line
+
+
+@contextmanager
+def _opened(file: IO[bytes]) -> Iterator[_Rewindable]:
     with _Rewindable(file) as source:
         try:
-            read, check_first = _form(source, name, note)
-            if check_first or file.seekable():
-                for _ in read(source.text()):
-                    continue
-            yield from read(source.text(last=True))
+            yield source
         except (EOFError, zlib.error, gzip.BadGzipFile) as error:
             raise Invalid(f"the gzip file was cut off or is damaged: {error}") from None
         except UnicodeDecodeError as error:
@@ -123,6 +138,8 @@ def _form(
     if _JSON.match(texts[0]):
         if _BY_COLUMNS.match("".join(texts)):
             raise Invalid("this JSON is a table by columns or by index", exportline.BY_RECORDS)
+        if all(re.match(r'\{\s*"Item"\s*:\s*\{', text) for text in texts):
+            note("this looks like the export of a DynamoDB table, which needs --table NAME")
         if _is_document(texts):
             return _json_document, True
         if re.search(r'"schema": ?"kvctl\.', texts[0]) and not texts[0].startswith('{"key"'):

@@ -42,6 +42,13 @@ if TYPE_CHECKING:
     from kvctl.cli.keys.exportfile import Exported
     from kvctl.cli.keys.importing import Importing
 
+TableName = Annotated[
+    str | None,
+    typer.Option(
+        "--table", metavar="NAME", help="The items of this table, as DynamoDB's JSON lines."
+    ),
+]
+
 
 def register(app: typer.Typer) -> None:
     """Add these commands."""
@@ -77,6 +84,7 @@ def export(
     overwrite: Annotated[
         bool, typer.Option("--overwrite", help="With --to: replace keys that Redis has already.")
     ] = False,
+    table: TableName = None,
 ) -> None:
     """Write keys and values as JSON Lines, for `kvctl import`.
 
@@ -88,6 +96,12 @@ def export(
         raise Usage("--file needs the name of a file")
     if overwrite and to is None:
         raise Usage("--overwrite needs --to")
+    if table is not None:
+        from kvctl.cli.keys.tablemove import export_items
+
+        if prefix or to is not None or (file is None and ctl.form_given not in (None, "jsonl")):
+            raise Usage("--table writes all items as JSON lines: leave out a prefix, --to and -o")
+        return export_items(ctl, table, file or "-", keep_permissions=keep_permissions)
     if to is None:
         return export_lines(ctl, prefix, file, keep_permissions=keep_permissions)
     if file is not None:
@@ -115,7 +129,9 @@ def export_lines(ctl: Ctl, prefix: str, file: str | None, *, keep_permissions: b
     start_of_keys = ctl.prefix(prefix)
     sources = list(databases(client)) if ctl.shared.db is None else [client]
     if ctl.shared.db is None and any(list_tables(client)):
-        ctl.note("the tables of DynamoDB clients are left out: kvctl backup create holds them")
+        ctl.note(
+            "the tables of DynamoDB clients are left out: kvctl backup create holds them, and --table exports one"
+        )
     if file is None and ctl.form_given in ("table", "wide", "tsv", "csv", "name"):
         for other in sources[1:]:
             if any(other.scan(start_of_keys, 1, thorough=True)):
@@ -182,6 +198,7 @@ def import_(
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Read every line, report bad ones, write nothing.")
     ] = False,
+    table: TableName = None,
 ) -> None:
     """Load keys from an export, a JSON, CSV or TSV file, or Redis.
 
@@ -190,7 +207,14 @@ def import_(
     its line names; --db redirects a file that has the keys of one database. With a Redis URL,
     --dry-run says whether the application can move.
     """
-    if not file.lower().startswith(("redis://", "rediss://")):
+    is_url = file.lower().startswith(("redis://", "rediss://"))
+    if table is not None:
+        from kvctl.cli.keys.tablemove import import_items
+
+        if is_url or not file or begin != 1:
+            raise Usage("--table takes a file or a folder, without --from")
+        return import_items(ctl, file, table, dry_run=dry_run)
+    if not is_url:
         return import_lines(ctl, file, begin, dry_run=dry_run)
     if begin != 1:
         raise Usage("--from is for files: an import from Redis can simply be run again")

@@ -7,12 +7,14 @@ import gzip
 import io
 import json
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 from random import Random, SystemRandom
 
 from kvctl.cli.keys.exportfile import write_export
 from kvctl.cli.keys.exportline import Line
 from kvctl.cli.keys.importfile import entries
+from kvctl.cli.keys.itemfiles import checked_files, lines_in, parse_item, write_items
 from kvctl.client.endpoints import ConfigFile
 from kvctl.client.errors import Invalid
 from kvnode.config.tomlfile import TomlError, convert, read_toml
@@ -116,6 +118,25 @@ def fuzz_import(seed: int, folder: Path) -> None:
         assert found == read(data), f"seed {seed}"
 
 
+def fuzz_items(seed: int, folder: Path) -> None:
+    """The export of a table is read back exactly. Damaged, it is read or refused."""
+    rng = Random(seed)
+    items = [{"id": {"S": "".join(rng.choices(LETTERS, k=5))}} for _ in range(rng.randint(1, 5))]
+
+    def read_back(export: Path) -> list[object]:
+        lines = (line for file in checked_files(export) for _, line in lines_in(file))
+        return [json.loads(bytes(parse_item(line))) for line in lines]
+
+    with tempfile.TemporaryDirectory(dir=folder) as scratch:
+        export = Path(scratch, rng.choice(("", "items.json")))
+        write_items(str(export), items, keep_permissions=False)
+        assert read_back(export) == items, f"seed {seed}"
+        victim = rng.choice(sorted(Path(scratch).rglob("*.json*")))
+        victim.write_bytes(damaged(rng, victim.read_bytes()))
+        with suppress(Invalid):
+            assert read_back(export) == items or export.is_file(), f"seed {seed}"
+
+
 if __name__ == "__main__":
     first = SystemRandom().randrange(10**9)
     print(f"files: seeds from {first}", flush=True)
@@ -123,3 +144,4 @@ if __name__ == "__main__":
         for one_seed in range(first, first + 20_000):
             fuzz_toml(one_seed, Path(scratch))
             fuzz_import(one_seed, Path(scratch))
+            fuzz_items(one_seed, Path(scratch))

@@ -1,0 +1,119 @@
+"""The files of a DynamoDB export: a line `{"Item": {...}}` for each item, alone or in a folder.
+
+Promises: a folder is checked against its manifest before any item is used. Never: opens a path that a
+manifest names outside the folder.
+
+    manifest-files.json    a line for each data file, with its name and its number of items
+    data/*.json.gz
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+import msgspec
+
+from kvctl.cli.keys.exportfile import output_file
+from kvctl.cli.keys.exportline import excerpt
+from kvctl.cli.keys.importfile import text_lines
+from kvctl.client.errors import Invalid
+
+MANIFEST, DATA_FILE = "manifest-files.json", "data/items.json.gz"
+FORMAT = "--table reads a full export in DynamoDB JSON, with one item on each line"
+
+
+class ItemLine(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):
+    """A line of a data file."""
+
+    item: msgspec.Raw
+
+
+class ManifestLine(msgspec.Struct, rename="camel"):
+    """A line of the manifest."""
+
+    data_file_s3_key: str
+    item_count: int
+
+
+def parse_item(line: str) -> msgspec.Raw:
+    """The JSON of the item in a line. A node judges its attributes. Raises `Invalid`."""
+    try:
+        item = msgspec.json.decode(line.encode(), type=ItemLine).item
+    except UnicodeError:
+        raise Invalid(f"this line is not UTF-8 text: {excerpt(line)}") from None
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise Invalid(f'this line is no {{"Item": {{...}}}} ({error}): {excerpt(line)}') from None
+    if not bytes(item).startswith(b"{"):
+        raise Invalid(f"`Item` is no object: {excerpt(line)}")
+    return item
+
+
+def lines_in(path: Path) -> Iterator[tuple[int, str]]:
+    """The numbered lines of a file. Raises `Invalid`."""
+    with path.open("rb") as file:
+        try:
+            yield from text_lines(file)
+        except Invalid as error:
+            raise Invalid(f"{path}: {error.message}", FORMAT) from None
+
+
+def checked_files(path: Path) -> dict[Path, int]:
+    """The data files of a file or a folder, with their numbers of lines. Raises `Invalid`."""
+    expected = _listed(path) if path.is_dir() else {path: None}
+    counts = {}
+    for file, wanted in expected.items():
+        counts[file] = count = sum(1 for _ in lines_in(file))
+        if wanted not in (None, count):
+            raise Invalid(f"{file} has {count:,} items, but the manifest says {wanted:,}")
+        if count and not any('"Item"' in line for _, line in lines_in(file)):
+            raise Invalid(f"no line of {file} has an `Item`", FORMAT)
+    return counts
+
+
+def _listed(folder: Path) -> dict[Path, int | None]:
+    manifests = list(folder.rglob(MANIFEST))
+    if len(manifests) > 1:
+        raise Invalid(f"{folder} holds {len(manifests)} exports", "name the folder of one")
+    if not manifests:
+        raise Invalid(
+            f"{folder} has no {MANIFEST}", "name the folder of an export, or one data file"
+        )
+    (manifest,) = manifests
+    files: dict[Path, int | None] = {}
+    for number, line in lines_in(manifest):
+        try:
+            entry = msgspec.json.decode(line, type=ManifestLine)
+        except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+            raise Invalid(f"{manifest}, line {number}: {error}") from None
+        file = manifest.parent / "data" / Path(entry.data_file_s3_key).name
+        if not file.is_file():
+            raise Invalid(f"the export lacks {file}", FORMAT)
+        files[file] = entry.item_count
+    for file in manifest.parent.glob("data/[!.]*.json.gz"):
+        if file not in files:
+            raise Invalid(f"{manifest} does not list {file.name}: it may be cut off")
+    return files
+
+
+def write_items(path: str, items: Iterable[object], *, keep_permissions: bool) -> int:
+    """Write a file, or a folder if the path is one or ends in a slash. Returns the number of items."""
+    if path != "-" and (path.endswith("/") or Path(path).is_dir()):
+        return _write_folder(Path(path), items, keep_permissions)
+    count = 0
+    with output_file(path, keep_permissions) as file:
+        for item in items:
+            file.write(msgspec.json.encode({"Item": item}) + b"\n")
+            count += 1
+    return count
+
+
+def _write_folder(folder: Path, items: Iterable[object], keep_permissions: bool) -> int:
+    if (folder / MANIFEST).exists():  # two files cannot be replaced at one moment
+        raise Invalid(f"{folder} holds an export already", "name another folder")
+    data = folder / DATA_FILE
+    data.parent.mkdir(parents=True, exist_ok=True)
+    count = write_items(str(data), items, keep_permissions=keep_permissions)
+    with output_file(str(folder / MANIFEST), keep_permissions) as file:
+        file.write(msgspec.json.encode(ManifestLine(DATA_FILE, count)) + b"\n")
+    return count

@@ -1,0 +1,93 @@
+"""The items of a DynamoDB export go into a table of a real node, and out again."""
+
+from __future__ import annotations
+
+import json
+from configparser import ConfigParser
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import boto3
+import pytest
+
+from kvctl.cli.keys.itemfiles import DATA_FILE, checked_files, write_items
+from kvctl.client.errors import Invalid
+from kvctl.credentials import ADMIN_IDENTITY
+from tests.conftest import Kvctl
+from tests.harness.fronts.certificates import certificate
+from tests.harness.kvctl.filefuzz import fuzz_items
+
+
+def with_tables(endpoint: str, login=("any", "any"), **options: Any) -> Any:
+    db = boto3.Session(*login, region_name="local").client(
+        "dynamodb", endpoint_url=endpoint, **options
+    )
+    index = {
+        "IndexName": "by-town",
+        "KeySchema": [{"AttributeName": "town", "KeyType": "HASH"}],
+        "Projection": {"ProjectionType": "KEYS_ONLY"},
+    }
+    for name in ("orders", "copy"):
+        db.create_table(
+            TableName=name,
+            KeySchema=[{"AttributeName": "id", "KeyType": "HASH"}],
+            AttributeDefinitions=[
+                {"AttributeName": a, "AttributeType": "S"} for a in ("id", "town")
+            ],
+            GlobalSecondaryIndexes=[index],
+            BillingMode="PAY_PER_REQUEST",
+        )
+    return db
+
+
+def test_items_go_in_and_out_and_bad_lines_are_named(kvctl: Kvctl, tmp_path: Path) -> None:
+    """They fill more than a batch, and more than a page of a scan."""
+    db = with_tables(kvctl.up(1, "-q", "16", "--fronts", "--json").json["dynamodb"])
+    run = partial(kvctl, "--timeout", "20s")
+    rest = {"town": {"S": "Köln"}, "raw": {"B": "AAEC" * 14_000}, "n": {"N": "1" * 38}}
+    lines = [{"Item": {"id": {"S": f"{n:02}"}, **rest}} for n in range(30)]
+    given = [{"Item": {"id": {"S": "00"}}}, {"Item": rest}, {"key": "a"}, *lines]
+
+    ran = run("import", "-", "--table", "orders", stdin="\n".join(map(json.dumps, given)).encode())
+    assert (ran.code, ran.json["imported"], ran.json["failed"]) == (9, 31, 2), ran.errors
+    assert "line 2: " in ran.errors and "line 3: " in ran.errors
+    assert run("export", "--table", "orders", "--file", f"{tmp_path}/out/").json["count"] == 30
+    assert run("import", f"{tmp_path}/out", "--table", "copy").code == 0
+
+    copied = map(json.loads, run("export", "--table", "copy").out.splitlines())
+    assert sorted(copied, key=lambda line: line["Item"]["id"]["S"]) == lines
+    assert db.scan(TableName="copy", IndexName="by-town")["Count"] == 30
+    assert run("export", "--table", "other").code == 5
+
+
+def test_an_incomplete_folder_is_refused(tmp_path: Path) -> None:
+    write_items(str(tmp_path), [{}, {}], keep_permissions=False)
+    write_items(str(tmp_path / DATA_FILE), [{}], keep_permissions=False)
+    with pytest.raises(Invalid, match="the manifest says 2"):
+        checked_files(tmp_path)
+    (tmp_path / DATA_FILE).unlink()
+    with pytest.raises(Invalid, match="the export lacks"):
+        checked_files(tmp_path)
+
+
+def test_random_exports_are_read_back_or_refused(tmp_path: Path) -> None:
+    for seed in range(50):
+        fuzz_items(seed, tmp_path)
+
+
+@pytest.mark.slow
+def test_a_secured_port_gets_signed_requests_over_tls(kvctl: Kvctl, tmp_path: Path) -> None:
+    kvctl.env = {name: value for name, value in kvctl.env.items() if not name.startswith("AWS_")}
+    cert, key = certificate(tmp_path, "node")
+    up = kvctl.up(
+        1, "-q", "16", "--fronts", "--secure", "--tls-cert", cert, "--tls-key", key, "--json"
+    )
+    file = kvctl("auth", "aws", ADMIN_IDENTITY, "--json").json["credentials_file"]
+    profiles = ConfigParser()
+    profiles.read(file)
+    with_tables(up.json["dynamodb"], profiles["default"].values(), verify=cert)
+    run = partial(kvctl, "import", "-", "--table", "orders", stdin=b'{"Item":{"id":{"S":"a"}}}')
+    assert "kvctl auth aws" in run().errors
+    assert "AWS_CA_BUNDLE" in run(AWS_SHARED_CREDENTIALS_FILE=file).errors
+    assert run(AWS_SHARED_CREDENTIALS_FILE=file, AWS_CA_BUNDLE=cert).json["imported"] == 1
