@@ -51,7 +51,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Turn
 from kvnode.core.state.routes import Routes
 from kvnode.core.tasks.api import MakeService
-from kvnode.core.topology.addresses import displaced
+from kvnode.core.topology.addresses import starts_displaced
 from kvnode.core.topology.gate import GATED, OF_STRANGERS
 from kvnode.core.transfer.wiring import Transfers
 from kvnode.core.values.hashtree import span_of
@@ -112,7 +112,7 @@ class Node:
         ballots = Ballots(local)
         self._notifications = Notifications(local)
         self._wire_requests()
-        self._wire_liveness(founded=founded, moved=displaced(self.ring, self.id, as_member.address))
+        self._wire_liveness(founded=founded, moved=starts_displaced(local, as_member.address))
         self._wire_registers(ballots)
         self._tasks = tasks = self._reception.tasks
         self.services = [make(local, tasks, lambda: self.fault_desk.faults) for make in services]

@@ -21,9 +21,6 @@ NOT_DRAWN = {
     "test_tombstones_and_expired_values_leave_every_disk": "it waits for two minutes",
     "test_a_story_keeps_its_claims[tour]": "it takes minutes",
     "test_a_store_that_is_no_register_fails[reads_do_not": "it takes minutes",
-    "test_moves_and_clones_under_load_keep_every_register_linearizable[17]": (
-        "it fails: a joiner that has moved halts without storing its ring, and needs several starts"
-    ),
 }
 """A part of a case's name -> why it is left to its own target, or to `make test-all`."""
 _DEADLINE = pytest.StashKey[float]()

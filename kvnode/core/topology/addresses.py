@@ -24,6 +24,7 @@ from kvnode import config
 from kvnode.core.placement.transitions import readdressed
 from kvnode.core.state.local import Local
 from kvnode.core.topology.decree import Decree
+from kvnode.core.topology.heldring import pending_ring
 from kvnode.core.topology.speakers import name_of
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.topology import ClaimAddress, ClaimRefused, RingTold
@@ -35,6 +36,20 @@ def displaced(ring: Ring, node: NodeId, address: str) -> bool:
     """Whether the ring has this node as a member at another address."""
     member = ring.member(node)
     return member is not None and member.address != address
+
+
+def starts_displaced(local: Local, address: str) -> bool:
+    """Whether a node that boots at this address has to claim it.
+
+    A joiner at another address halts in the turn that installs its ring, so that may be pending.
+    Only the disk that was let in may claim by a pending ring.
+    """
+    ring = local.routes.ring
+    if ring.member(local.me) is None and (pending := pending_ring(local.store)):
+        joiner = pending.member(local.me)
+        if joiner is not None and joiner.disk_id == local.disk_id:
+            ring = pending
+    return displaced(ring, local.me, address)
 
 
 class Claim(Struct, gc=False):
@@ -73,8 +88,11 @@ class Addresses:
         self._next: Millis = 0.0
         self._told = ""
         """The last obstacle that an event has named."""
-        self.displaced = displaced(local.routes.ring, local.me, address)
+        self.displaced = starts_displaced(local, address)
         """Whether this node waits for a ring with its address. It never begins to while it runs."""
+        self._refused: tuple[Millis, str] | None = None
+        """When this node halts for a refusal, and why. Until its claim lapses a steward may still
+        grant it, which stops the original: then this node has to go on."""
         self.halt = ""
         """Why this process must stop at once; empty while it may go on."""
         self._refuse_clients()
@@ -114,10 +132,11 @@ class Addresses:
         member = local.routes.ring.member(local.me)
         if not self.displaced or member is None or refused.epoch != local.routes.epoch:
             return local.ignore("claim_refused")
-        self.halt = (
+        why = (
             f"{local.me} is running at {member.address}, as {name_of(sender)} says: this data "
             "directory is a copy of its disk. To add a node, start it empty, under another name"
         )
+        self._refused = self._refused or (local.now + config.CLAIM_LAPSE_MS, why)
         return None
 
     def on_ring(self, before: Ring) -> None:
@@ -133,7 +152,7 @@ class Addresses:
         member = local.routes.ring.member(local.me)
         if member is None:
             return
-        if member.address != self._address and local.me not in addresses:
+        if member.address != self._address and local.me not in addresses and not self.displaced:
             self.halt = (
                 f"{local.me} was let in at {member.address}, and this process is at {self._address}. "
                 "If this is the disk that was let in, start it again: it then asks to move"
@@ -145,6 +164,7 @@ class Addresses:
             )
         elif member.address == self._address and self.displaced:
             self.displaced = False
+            self._refused = None
             self._refuse_clients()
             local.event("moved", f"{local.me} has moved to {self._address}")
 
@@ -168,7 +188,11 @@ class Addresses:
             for what, claim in self._claims.items()
             if now - claim.last <= config.CLAIM_LAPSE_MS
         }
-        if self.displaced:
+        if self._refused:
+            halt_at, why = self._refused
+            if now >= halt_at:
+                self.halt = why
+        elif self.displaced:
             # An ack: this disk must durably know that it has moved before any ring says so.
             for member in local.routes.others or (local.me,):
                 local.outbox.ack(member, ClaimAddress(self._address, local.routes.epoch))

@@ -48,6 +48,11 @@ def held_ring(store: Store, founding: Ring) -> Ring:
     return noted if noted.epoch >= founding.epoch else founding
 
 
+def pending_ring(store: Store) -> Ring | None:
+    """The ring that a node installs in its first turn, if it stopped while it changed to that."""
+    return msgspec.msgpack.decode(store.fact(RING), type=Ring) if store.fact(BEFORE) else None
+
+
 def removal(ring: Ring, node: NodeId) -> str:
     """What a removed member says as it stops, or does not start."""
     return (
@@ -210,9 +215,8 @@ class HeldRing:
         """The first turn begins. If a crash came between noting a ring and acting by it, do that
         now.
         """
-        fact = self._local.store.fact(RING)
-        if self._local.store.fact(BEFORE):
-            self._install(msgspec.msgpack.decode(fact, type=Ring))
+        if ring := pending_ring(self._local.store):
+            self._install(ring)
 
     def _install(self, ring: Ring) -> None:
         local, before = self._local, self._local.routes

@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 
+from kvnode.core.topology.heldring import RING
 from kvnode.protocol.messages import AskPlan, Committed, Error, Failed, Planned, Written
 from kvnode.protocol.types import NodeId
 from kvnode.sim.world.world import World
@@ -77,6 +78,38 @@ def test_a_member_of_a_cluster_of_one_or_two_moves_too(nodes: int) -> None:
     restart_at(world, n1="elsewhere:7000")
     until_moved(world, n1="elsewhere:7000")
     assert world.wait(world.get("s", "n1", mode="strong")).values == [b"before"]
+
+
+def joiner_with_pending_ring(*, same_disk: bool) -> World:
+    """n4 has moved, and starts with its ring stored but not installed, as its halt may leave it."""
+    world = World(1, nodes=3)
+    world.run(1_000)
+    outside(world, "n4")
+    world.crash("n4")
+    committed(world, "n1", (JOIN, "n4", ""))
+    if not same_disk:
+        world.disk("n4").wipe()
+    world.move("n4", "elsewhere:7000")
+    world.restart("n4")
+    world.run_until(lambda: RING in world.disk("n4").snapshot().facts)
+    world.crash("n4")
+    world.restart("n4")
+    assert world.node("n4").local.routes.epoch == 1
+    world.run(100)
+    return world
+
+
+def test_a_joiner_that_has_moved_before_it_got_its_ring_is_started_again_once() -> None:
+    world = joiner_with_pending_ring(same_disk=True)
+    assert world.node("n4").up
+    until_moved(world, n4="elsewhere:7000")
+    assert written(world, "s", "v", "n4")
+
+
+def test_another_disk_does_not_claim_the_address_of_a_joiner() -> None:
+    other = joiner_with_pending_ring(same_disk=False).node("n4")
+    assert not other.up
+    assert "was let in at n4:7000" in other.why_down
 
 
 def test_two_members_swap_their_addresses() -> None:
