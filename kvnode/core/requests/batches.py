@@ -23,6 +23,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.requests.combining import Combiner
+from kvnode.core.requests.contexts import with_name
 from kvnode.core.requests.ledger import ME, Ledger
 from kvnode.core.requests.quorum import PutQuorum, put_quorum
 from kvnode.core.state.deadlines import NO_TIMER
@@ -194,7 +195,8 @@ class PutBatches:
         epoch = local.routes.epoch
         for client, ask, mint, _ in batch.puts:
             made = mint.version
-            send(client, Written(ask.rid, epoch, w, w, made.actor, made.time, made.past))
+            past = with_name(made.past, ask) if ask.retry else made.past
+            send(client, Written(ask.rid, epoch, w, w, made.actor, made.time, past))
         local.latency.record(int((local.now - batch.started) * 1000), len(batch.puts))
         local.counters["puts"] += len(batch.puts)
 

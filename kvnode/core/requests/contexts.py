@@ -26,6 +26,14 @@ def past_named(local: Local, ask: Put) -> tuple[Past | None, str]:
     return past, ""
 
 
+def with_name(past: Past, put: Put) -> Past:
+    """The past for the receipt of a write that may have several attempts: its name covers them all.
+
+    A client cannot add a name that a forwarder has given.
+    """
+    return past | {put.author: put.number} if put.author else past
+
+
 def _beyond(local: Local, actor: Actor, time: Time) -> bool:
     """Whether no honest clock can have given this time."""
     clock = local.clock

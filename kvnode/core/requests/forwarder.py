@@ -19,6 +19,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.core.requests.contexts import with_name
 from kvnode.core.requests.replacing import is_blind
 from kvnode.core.requests.rules import anew, overdue, patience_ms
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
@@ -247,6 +248,8 @@ class Forwarder:
             request.ask = second_round(request.ask, reply.unreplaced)
             request.tried = ()
             return self._attempt(request, sender)
+        if type(reply) is Written:
+            reply = _receipt(request, reply)
         return local.outbox.send(request.client, replace(reply, rid=request.ask.rid))
 
     def _on_strong_key(self, request: Forwarded, put: Put, owner: NodeId, failed: Failed) -> None:
@@ -431,6 +434,15 @@ class Forwarder:
     def wake_at(self) -> Millis:
         """At once while an owner may turn out to be late."""
         return AT_ONCE if self._pending else NO_TIMER
+
+
+def _receipt(request: Forwarded, written: Written) -> Written:
+    """An owner's receipt, made to cover the attempts that this owner does not know of."""
+    put = request.ask
+    assert type(put) is Put
+    if written.register or put.mode == STRONG or not (request.maybe_applied or put.retry):
+        return written
+    return replace(written, past=with_name(written.past, put))
 
 
 def _is_plain(ask: Get | Put, protocol: int) -> bool:

@@ -32,7 +32,7 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.requests.batches import Minted, PutBatch, PutBatches
-from kvnode.core.requests.contexts import past_named
+from kvnode.core.requests.contexts import past_named, with_name
 from kvnode.core.requests.ledger import ME, Ledger
 from kvnode.core.requests.quorum import GetQuorum, PutQuorum
 from kvnode.core.requests.replacing import (
@@ -446,7 +446,8 @@ class Writer:
 
     def _acknowledge(self, quorum: PutQuorum) -> None:
         """W have voted: answer the client, unless a second round can begin here."""
-        local, version = self._local, quorum.version
+        local, ask, version = self._local, quorum.request, quorum.version
+        assert isinstance(ask, Put)
         left = self._unreplaced(quorum) if quorum.beside else b""
         if left and self._begin_second_round(quorum, left):
             return
@@ -457,7 +458,7 @@ class Writer:
             w=quorum.need,
             actor=version.actor,
             time=version.time,
-            past=version.past,
+            past=with_name(version.past, ask) if ask.retry else version.past,
             story=self.ledger.story(quorum),
             unreplaced=left,
         )

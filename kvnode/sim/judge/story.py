@@ -14,7 +14,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from kvnode.protocol.authors import Name, parents
-from kvnode.protocol.types import Actor, Past, Record, Time, Version
+from kvnode.protocol.types import AUTHOR_BIT, Actor, Past, Record, Time, Version
 from kvnode.sim.judge.history import NAMELESS, Dot, Fate, Op, dot_of, name_of
 
 Replicas = Mapping[str, Record]
@@ -199,12 +199,28 @@ def stands_over(upper: Version, lower: Version) -> bool:
     )
 
 
+def _without_name(op: Op, past: Past, name: Name | None) -> Past:
+    """The past of a version, from a receipt that may also have the name of the write.
+
+    name: that of the version, if anybody has seen it.
+    """
+    if name is None and op.dot is not None and op.dot.actor >= AUTHOR_BIT:
+        name = Name(*op.dot)
+    if name is None and op.name == NAMELESS and (op.given is not None or op.covers_nothing):
+        # A forwarder gives such a write a new author.
+        new = (Name(a, n) for a, n in past.items() if a >= AUTHOR_BIT and a not in (op.given or ()))
+        name = next(new, None)
+    return {actor: time for actor, time in past.items() if Name(actor, time) != (name or op.name)}
+
+
 def _sightings(writes: list[Op], reads: list[Op], replicas: Replicas) -> Iterator[Sighting]:
+    records = chain((op.shown for op in reads), replicas.values())
+    names = {dot_of(v): name_of(v) for record in records for v in record}
     for op in writes:
         if op.dot is not None and op.past is not None:
             yield Sighting(
                 dot=op.dot,
-                past=op.past,
+                past=_without_name(op, op.past, names.get(op.dot)),
                 value=op.value,
                 where=f"acknowledged as {op.number}",
                 name=op.name,

@@ -210,7 +210,8 @@ def test_a_hedge_does_not_acknowledge_a_version_that_its_first_attempt_may_take_
     put = replace(named(world, b"x"), follow=True)
     first = send(world, "n1", put, w=ALL).written
     second = send(world, "n2", put, retry=True).written
-    assert second.actor != first.actor and not second.past and not second.unreplaced
+    assert second.actor != first.actor and not second.unreplaced
+    assert second.past == {put.author: put.number}
     assert shown(world) == [b"x"]
 
 
