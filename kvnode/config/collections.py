@@ -42,9 +42,6 @@ PAGES_DELETED_MAX = 32
 FREE_RUNS_MAX = 32
 """Runs of free page numbers in a head. The shortest of any more are never used again."""
 
-PAGED_ARGUMENTS_PER_STEP = 16
-"""So many arguments count as one more step toward `SCRIPT_BATCH_MAX`."""
-
 PAGED_READS_MAX = 3
 """How often a read starts again because its pages have changed. Then it locks its keys."""
 

@@ -106,6 +106,9 @@ TOGETHER_MAX = 256
 TRANSACTION_BYTES, TRANSACTION_BYTES_MIN = 128 * 1024 * 1024, 64 * 1024 * 1024
 """The default of the setting `max_transaction_bytes`, and its least value: an export needs so much."""
 
+GROUP_ARGUMENTS_MAX = 4_096
+"""The arguments of pipelined commands that are carried out together: one turn applies them all."""
+
 GROUP_BYTES_MAX = 8 * 1024 * 1024
 """The same for commands that are carried out together only for speed. Beyond it they go in smaller groups."""
 

@@ -100,11 +100,35 @@ TRANSACTION_KEYS_MAX, TRANSACTION_KEY_BYTES_MAX = 16_384, 1024 * 1024
 TRANSACTION_STEPS_MAX = 32_768
 """Commands on single keys in one transaction. More are refused."""
 
-HOLD_COMMANDS_MAX, HOLD_COMMAND_BYTES_MAX = 16, 16_384
-"""Commands that go with the first hold of a key, and their bytes. A key with more is held twice."""
+BATCH_WEIGHT_MAX, SCRIPT_WEIGHT = 1_024, 4
+"""A batch of the commit queue takes no more transactions than have so many commands together; and what a
+script counts."""
 
-TRANSACTIONS_TOGETHER_MAX = 64
-"""Transactions that have waited for one key at a node, and run as one."""
+WEIGHT_ARGUMENTS, WEIGHT_BYTES = 8, 4_096
+"""So many arguments, and so many of their bytes, count as one more command."""
+
+QUEUE_MS_MAX = 10_000
+"""How long a command of a protocol port may wait in the commit queue. Then it is refused."""
+
+SLOW_SCRIPT_MS = 50
+"""Once the Lua process has taken so long, transactions without scripts no longer wait for those with."""
+
+LARGE_PLAN_KEYS = 64
+"""An evaluation with more keys and pages may have taken long. Its requests leave in the next turn, which
+knows the time."""
+
+CONTENDED_KEYS_MAX = 4_096
+"""Keys whose transactions a node forwards. For further ones it contends."""
+
+FORWARDED_MS_MAX = 4_000
+"""How long a leader may take for a forwarded transaction."""
+
+LEADER_SILENT_MS, RECOVERY_MS = 500, 1_000
+"""How long a leader may say nothing of one before it is taken back; and how long after its
+deadline that is given up."""
+
+RECEIPT_MS, RECEIPT_BYTES_MAX = 10_000, 64 * 1024
+"""How long the reply of a forwarded transaction is kept, and its size. A larger one is handed back."""
 
 TRANSACTION_TRIES = 16
 """How often a transaction begins, if others keep aborting it. Then it is refused."""

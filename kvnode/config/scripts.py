@@ -26,10 +26,7 @@ SCRIPTS_KEPT, SCRIPTS_KEPT_BYTES = 2_000, 8 * 1024 * 1024
 """Scripts that a node knows by their SHA-1. Those that were not used for longest become NOSCRIPT."""
 
 SCRIPTS_WAITING_MAX = 8_192
-"""Scripts that wait at one node for earlier ones on the same keys. Further ones are refused."""
-
-SCRIPT_BATCH_MAX = 256
-"""Scripts on the same keys that are run and written as one. The others wait for the next batch."""
+"""Scripts and other transactions that wait in the commit queue of one node. Further ones are refused."""
 
 SCRIPT_SWAPS_MAX = 4
 """How often a batch on one key is evaluated without a lock. Then it takes one."""

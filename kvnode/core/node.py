@@ -152,6 +152,8 @@ class Node:
             self._reception, self._proposer.remote, self._starting, self._tasks, *self.services
         )
         every.add(self._declarations, self.admission.held)
+        queue = self._reception.transactions.queue
+        every.add(queue, queue.forwarding)
         return every
 
     def _wire_requests(self) -> None:
@@ -362,6 +364,7 @@ class Node:
             from_node(m.ReadHint, self.hints.on_read_hint),
             from_node(m.Stale, self._rerouting.on_stale),
             *self._declarations.rows_for_nodes(),
+            *self._reception.transactions.queue.forwarding.rows_for_nodes(),
             *self._healing.rows(),
             *self.transfers.rows(),
             *self._registering.rows(),

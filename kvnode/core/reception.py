@@ -3,6 +3,7 @@
 Promises: a request goes to exactly one mechanism, which answers it. Never: answers one itself.
 
     too much to do, no room `admission/checks.py`
+    a key of transactions   the commit queue, for a plain command (`transactions/queue.py`)
     a key of other owners   `requests/forwarder.py`, but for most strong writes (`registers/remote.py`)
     most gets               `requests/glances.py`, which hands back what it cannot answer
     mode `strong`           `registers/intake.py`
@@ -60,6 +61,7 @@ class Reception:
             read_list=self.glances.takes_list,
             publisher=publisher,
         )
+        self._contended, self._awaited = local.contention.keys, self.transactions.queue.awaited
         ledgers = self._writer.ledger, self._reader.ledger
         proposer = registering.proposer
         self._sealing: list[tuple[Sized, Callable[[], None]]] = [
@@ -122,8 +124,11 @@ class Reception:
             return self._outbox.send(sender, Stale(ask.rid, routes.since[partition]))
         return self.on_get(sender, ask, glance=False)
 
-    def on_put(self, sender: Address, ask: Put) -> None:
+    def on_put(self, sender: Address, ask: Put, may_queue: bool = True) -> None:
         """A put of a client, or one that a member has forwarded."""
+        crowded = (self._contended or self._awaited) and may_queue
+        if crowded and self.transactions.joins(sender, ask, self._put_alone):
+            return
         if ask.forwarded and ask.key < TABLES_HEADER:  # a key of a table may be that of a job
             self._local.budget.forwarded += 1
         local, routes = self._local, self._local.routes
@@ -145,6 +150,9 @@ class Reception:
             self._intake.on_request(sender, ask, partition)
         elif ask.force or not (self._outbox.any_registers and self.keyspace.takes(sender, ask)):
             self._writer.on_put(sender, ask, peers)
+
+    def _put_alone(self, sender: Address, put: Put) -> None:
+        self.on_put(sender, put, may_queue=False)
 
     def _forward(self, sender: Address, put: Put) -> None:
         self._forwarder.on_request(sender, put, self._remote.quick_owners(put.key))

@@ -152,7 +152,7 @@ from kvnode.protocol.topology import (
     Stale,
     VotesKnown,
 )
-from kvnode.protocol.transactions import Transact
+from kvnode.protocol.transactions import ForwardedOutcome, ForwardTransaction, Transact
 from kvnode.protocol.wire import Blob, Condition, Count, Error, Rid, Text, Token, Wire
 
 Message: TypeAlias = (
@@ -204,6 +204,8 @@ Message: TypeAlias = (
     | RingTold
     | StagedTold
     | GossipAnnotations
+    | ForwardTransaction
+    | ForwardedOutcome
     | AskDeclarations
     | MemberDeclarations
     | Knock

@@ -137,3 +137,44 @@ def transaction_problem(keys: list[bytes], steps: int) -> str:
         if count > most:
             return f"{TOO_LARGE_TRANSACTION} {count} {what}; the limit is {most}"
     return ""
+
+
+FORWARDING_PROTOCOL = 6
+
+
+class ReceiptName(Struct, frozen=True, array_like=True, gc=False):
+    """Where the reply of one forwarded transaction is kept."""
+
+    key: WireKey
+    expires_at: Annotated[int, Meta(ge=1, le=1 << 62)]
+    """Later than that of every earlier use of the key."""
+
+
+class ForwardTransaction(Wire, frozen=True, tag=253):
+    """Asks a member to commit a transaction with its own (docs/internals/commit-queue.md)."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
+    rid: Rid
+    steps: list[tuple[Blob, Blob, tuple[Blob, ...], tuple[WireKey, ...]]]
+    """The fields of each `KeyStep`. A script may have no key, which no client's message allows."""
+    watched: dict[WireKey, Blob]
+    contended: list[WireKey]
+    receipt: ReceiptName
+    deadline: Count
+    """Wall ms of the receiver's steady clock, after which it must not commit this."""
+
+
+class ForwardedOutcome(Wire, frozen=True, tag=254):
+    """The answer."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
+    rid: Rid
+    reply: Blob = b""
+    """Packed. Empty if the transaction is handed back."""
+    maybe_applied: bool = False
+    shared: list[WireKey] = field(default_factory=list)
+    """The contended keys that other nodes still use."""
+    under_way: bool = False
+    """This is no answer yet: it only says that the leader has the transaction, and is alive."""

@@ -5,6 +5,7 @@ Never: refuses a vote, a replica's write, or a step of a command that has begun.
 
     a native client's request    refused, except `Hello`
     a forwarded get or put       refused
+    a forwarded transaction      handed back
     a protocol port's request    served: its desk begins no new command (`fronts/common/desk.py`)
 
 See docs/internals/clients.md "A clean stop".
@@ -18,6 +19,7 @@ from kvnode import config
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Error, Failed, Get, Hello, Put
 from kvnode.protocol.requests import STOPPING
+from kvnode.protocol.transactions import ForwardedOutcome, ForwardTransaction
 from kvnode.protocol.types import Address
 
 
@@ -38,6 +40,9 @@ class Stopping:
 
     def takes(self, sender: Address, message: object) -> bool:
         """Refuse a message if it is a new request."""
+        if type(message) is ForwardTransaction and sender in self._local.routes.known:
+            self._local.outbox.send(sender, ForwardedOutcome(message.rid))
+            return True
         is_new = self._is_new_request(sender, message)
         if is_new:
             refuse_unbegun(self._local, sender, message, STOPPING)

@@ -63,13 +63,13 @@ def content_in(reply: Reply) -> Content:
             return GONE
 
 
-def content_held(replies: Sequence[Reply]) -> Content:
+def content_held(replies: Sequence[Reply], cas: int) -> Content:
     """What a hold with `kv:read` shows. It ends with the expiry and the lease of the version, which a
     tombstone has too.
     """
     match replies[1:]:
         case [*_, (int(expires_at), int(lease))]:
-            return content_in(replies[0])._replace(expires_at=expires_at, lease=lease)
+            return content_in(replies[0])._replace(expires_at=expires_at, lease=lease, cas=cas)
         case _:
             return content_in(replies[0])
 

@@ -1,7 +1,7 @@
 """Scripts as the core sees them: a job for the Lua process, its result, and the write that follows.
 
 Promises: a job names everything that its result depends on, but for the Lua process' own seed. Never: runs Lua
-(`shell/lua` does), or decides which result counts (`core/transactions/scripts.py`).
+(`shell/lua` does), or decides which result counts (`core/transactions/commit.py`).
 """
 
 from __future__ import annotations
@@ -86,6 +86,9 @@ class ScriptResult(Struct, array_like=True, gc=False):
     """Why the changes cannot be stored. It replaces all replies."""
     exceeded: bool = False
     """Whether a command was refused for what all transactions have used together."""
+    paged: bool = False
+    """Whether it has met a large collection, or made one."""
+    pages_read: int = 0
 
 
 _encode = msgspec.msgpack.Encoder().encode

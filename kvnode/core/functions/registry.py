@@ -57,6 +57,8 @@ class FunctionSet(Struct, frozen=True, kw_only=True):
     """Those whose transaction is refused once it has queued for `INTENT_WAIT_MS`."""
     paged: Mapping[bytes, Function] = {}
     """Steps that only a coordinator with pages can carry out (`paged/paging.py`)."""
+    on_content: Collection[bytes] = ()
+    """Steps that look at nothing but value, expiry, flags and kind, which is what `kv:swap` compares."""
 
 
 def always(_: Sequence[bytes]) -> bool:
@@ -69,6 +71,7 @@ BUILTIN = FunctionSet(
     reads=(b"GET", b"kv:version", b"kv:read", b"kv:part", builtin.READ_STORED),
     paged=parts.FUNCTIONS,
     blind={b"DEL": always},
+    on_content=(b"GET", b"DEL"),
 )
 
 
@@ -97,6 +100,7 @@ class Functions:
         self.several = _merged(each.several for each in sets)
         self.steps = frozenset(steps)
         self.reads = frozenset(name for each in sets for name in each.reads)
+        self.on_content = frozenset(name for each in sets for name in each.on_content)
         self.impatient = frozenset(name for each in sets for name in each.impatient)
         self._with_cas = _merged(each.with_cas for each in sets)
         names = [*self.single, *self.several, *self._with_cas]

@@ -405,6 +405,8 @@ class Proposer:
         local, key = self._local, one.ask.key
         local.counters["intents_met"] += 1
         local.activity.instruments.on_conflict(key)
+        if type(one.ask) is Put and not one.ask.forwarded:
+            local.contention.note_lock(key, intent, local.now)
         one.maybe_applied, one.proposals = False, {}  # the intent was chosen over them
         if self.remote.is_remote(one):
             if not intent.committed:

@@ -21,6 +21,7 @@ budget.py      shares the time that clients leave among the background tasks
 intake.py      stores row files, for transfers and restores
 spans.py       this node's page of a span of keys, with its tombstones apart
 unseen.py      the size that is assumed of a row until it is fetched
+contention.py  the keys that transactions of several nodes use
 caches.py      which databases are caches
 sweep.py       finds the rows that are due to expire or to be reaped
 duesoon.py     the registers that are due within a minute, by key

@@ -22,6 +22,7 @@ from kvnode.core.functions.registry import Functions
 from kvnode.core.state.activity import Activity
 from kvnode.core.state.budget import Budget
 from kvnode.core.state.caches import Caches
+from kvnode.core.state.contention import Contention
 from kvnode.core.state.damage import DamagedRows
 from kvnode.core.state.events import EventLog
 from kvnode.core.state.intake import FileIntake
@@ -61,6 +62,7 @@ class Local:
         "caches",
         "clock",
         "clocks_apart",
+        "contention",
         "counters",
         "damage",
         "deaf",
@@ -124,6 +126,7 @@ class Local:
         self.rng = rng
         self.settings = settings
         self.outbox = Outbox(store, me)
+        self.contention = Contention()
         self.paged_keys = PagedKeys(self.outbox)
         self.caches = Caches(self.outbox, settings, lambda: self.now)
         self.budget = Budget(settings.background_percent)

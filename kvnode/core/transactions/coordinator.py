@@ -6,8 +6,7 @@ of scans, this node's answers to its own requests, ticks.
 
     only reads      one digest read, or two equal readings (`snapshots.py`); locks if the keys keep changing
     one key         one function, in one round
-    several keys    locks (`locking.py`), after those that are ahead at this node (`queueing.py`)
-    a script        `scripts.py`; so does one that has met a large collection, and written nothing
+    all others      the commit queue (`queue.py`); so does one that has met a large collection
 """
 
 from __future__ import annotations
@@ -26,20 +25,27 @@ from kvnode.core.functions.together import UNREADABLE
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Publishes
 from kvnode.core.tasks.scheduler import Coroutine, Steps, Tasks
-from kvnode.core.transactions.collector import PageCollector
+from kvnode.core.transactions.copies import STALE_HEAD
+from kvnode.core.transactions.evaluator import Batch
 from kvnode.core.transactions.locking import IntentWrites, is_committed, reply_of
-from kvnode.core.transactions.queueing import TransactionQueue
+from kvnode.core.transactions.paged.collector import PageCollector
+from kvnode.core.transactions.paged.pagedreads import PagedReads
+from kvnode.core.transactions.paged.wholevalues import WholeValues
+from kvnode.core.transactions.pending import OnOutcome, Pending
+from kvnode.core.transactions.queue import CommitQueue
 from kvnode.core.transactions.scripts import Scripts
 from kvnode.core.transactions.sizes import values_problem
 from kvnode.core.transactions.snapshots import CHANGING, Snapshots, replies_at_once
-from kvnode.core.transactions.wholevalues import WholeValues
+from kvnode.protocol.counts import DOOR_PREFIX
 from kvnode.protocol.messages import Error, Failed, Put, Scanned, Written
 from kvnode.protocol.notifications import size_of, total_size_problem
+from kvnode.protocol.redis.databases import TABLES_HEADER
 from kvnode.protocol.redis.kinds import PAGED_KINDS
 from kvnode.protocol.requests import EVENTUAL_KEY
-from kvnode.protocol.transactions import RELEASE, SCRIPT, Transact, transaction_problem
+from kvnode.protocol.transactions import RELEASE, SCRIPT, KeyStep, Transact, transaction_problem
 from kvnode.protocol.types import DEFAULT, STRONG, Address, Intent, Millis, Record
 
+_ARRAY_OF_ONE, _NULL = pack_reply((None,))[:1], pack_reply(None)
 _ON_STORED = (READ_STORED, b"kv:write")
 _STORED_KINDS = frozenset((b"%d" % kind,) for kind in PAGED_KINDS)
 
@@ -75,11 +81,11 @@ class Transactions:
         self._rids = self.tasks.rids
         self._settling: set[bytes] = set()
         """Keys whose intents are being settled. Invariant: a task runs for each."""
-        self._finishing: set[int] = set()
-        """Ids of the committed transactions whose keys this node releases."""
-        self._queue = TransactionQueue(local, self.tasks, self._finishing)
-        self.scripts = Scripts(local, self.tasks, self._finishing, self._answer, publisher)
-        self.whole_values = WholeValues(local, tasks, self.scripts.evaluator)
+        self.queue = CommitQueue(local, tasks, read_list, publisher)
+        self._finishing = self.queue.finishing
+        self.scripts = Scripts(local, tasks)
+        self._paged_reads = PagedReads(local, tasks.rids, self.queue.evaluator)
+        self.whole_values = WholeValues(local, tasks, self.queue.evaluator)
         self._collector = PageCollector(local, tasks)
 
     def on_transact(self, client: Address, ask: Transact) -> None:
@@ -92,7 +98,7 @@ class Transactions:
             refusal = Error.INVALID, "no client reads or writes a head or a page"
         elif not local.routes.is_member:
             refusal = Error.REFUSED, f"{local.me} is no member of this cluster: ask one that is"
-        elif self.tasks.transactions + len(self._queue.waiting) >= config.TRANSACTIONS_MAX:
+        elif self.tasks.transactions >= config.TRANSACTIONS_MAX:
             refusal = Error.OVERLOADED, f"{config.TRANSACTIONS_MAX} transactions are under way here"
         elif len(keys) > 1 and (too_much := values_problem(local, ask, keys)):
             return self._answer(client, ask.rid, too_much)
@@ -101,8 +107,7 @@ class Transactions:
         elif SCRIPT not in functions:
             if self._expects_pages(ask, functions):
                 return self._with_pages(client, ask)
-            longest = config.BALLOT_LIFE_MS + steps  # many keys take many ballots
-            timeout = min(ask.timeout_ms or local.settings.deadline_ms, longest)
+            timeout = self._timeout(ask)
             go_on = partial(self._after_reading, client, ask, keys, local.now + timeout)
             reads = (
                 keys
@@ -111,8 +116,69 @@ class Transactions:
             )
             return None if reads and self._read_list(keys, go_on) else go_on(None)
         else:
-            return self.scripts.begin(client, ask, keys)
+            local.counters["scripts"] += 1
+            pending = self._pending(client, ask, keys, partial(self._send, client, ask))
+            pending.has_scripts = True
+            return self.queue.add(pending)
         return self._answer(client, ask.rid, Failed(0, 0, *refusal))
+
+    def _timeout(self, ask: Transact) -> int:
+        longest = config.BALLOT_LIFE_MS + len(ask.steps or ask.gets)  # many keys take many ballots
+        return min(ask.timeout_ms or self._local.settings.deadline_ms, longest)
+
+    def _pending(
+        self, client: Address, ask: Transact, keys: list[bytes], answer: OnOutcome
+    ) -> Pending:
+        """A transaction for the commit queue. Clients of Redis and memcached have no deadline of their own."""
+        now, timeout = self._local.now, self._timeout(ask)
+        pending = Pending(ask, keys, answer, timeout, now + timeout)
+        if keys and keys[0] >= TABLES_HEADER:
+            pending.must_lock = True
+            pending.may_forward = False
+            if ask.steps and ask.steps[0].function in self._local.functions.impatient:
+                pending.gives_up_at = now + config.INTENT_WAIT_MS
+        elif isinstance(client, str) or client.startswith(DOOR_PREFIX):
+            pending.deadline = now + max(timeout, config.QUEUE_MS_MAX)
+        return pending
+
+    def _commit(self, client: Address, ask: Transact, keys: list[bytes]) -> None:
+        """Queue a transaction without scripts that writes."""
+        known = self._local.functions
+        if not all(
+            step.function in known.steps or step.function in known.several for step in ask.steps
+        ):
+            return self._answer(client, ask.rid, UNREADABLE)
+        return self.queue.add(self._pending(client, ask, keys, partial(self._send, client, ask)))
+
+    def _read_under_locks(self, client: Address, ask: Transact, answer: OnOutcome) -> None:
+        pending = self._pending(client, ask, ask.keys, answer)
+        pending.must_lock = True
+        if not self._local.functions.steps.issuperset(step.function for step in ask.steps):
+            pending.batch_max = 1  # it tells versions, and those within a batch have none
+            pending.may_forward = False
+        self.queue.add(pending)
+
+    def joins(self, client: Address, put: Put, alone: Callable[[Address, Put], None]) -> bool:
+        """Queue the plain command of a port, if transactions crowd its key. `alone` begins it as a put."""
+        of_port = isinstance(client, bytes) and client.startswith(DOOR_PREFIX)
+        if not of_port or put.story or not self._joins_queue(put.key, {put.function}):
+            return False
+        ask = Transact(put.rid, (KeyStep(put.key, put.function, put.args),), put.timeout_ms)
+
+        def answer(result: bytes | Failed) -> None:
+            if isinstance(result, bytes):
+                return self._send(client, ask, result.removeprefix(_ARRAY_OF_ONE))
+            return (
+                alone(client, put)
+                if result.message == EVENTUAL_KEY
+                else self._send(client, ask, result)
+            )
+
+        self.queue.add(self._pending(client, ask, [put.key], answer))
+        return True
+
+    def _joins_queue(self, key: bytes, functions: set[bytes]) -> bool:
+        return self.queue.is_crowded(key) and functions <= self._local.functions.on_content
 
     def _expects_pages(self, ask: Transact, functions: set[bytes]) -> bool:
         known, hinted = self._local.functions, self._local.paged_keys.hinted
@@ -127,10 +193,22 @@ class Transactions:
         """Begin a transaction that needs the pages of large collections."""
         known, functions = self._local.functions, {step.function for step in ask.steps}
         if functions <= known.reads:
-            return self.tasks.start(self.scripts.read(client, ask, ask.keys))
-        if not all(name in known.steps or name in known.several for name in functions):
-            return self._answer(client, ask.rid, UNREADABLE)
-        return self.scripts.begin(client, ask, ask.keys, has_scripts=False)
+            return self.tasks.start(self._read_pages(client, ask))
+        self._local.counters["paged_writes"] += 1
+        return self._commit(client, ask, ask.keys)
+
+    def _read_pages(self, client: Address, ask: Transact) -> Coroutine[None]:
+        self._local.counters["paged_reads"] += 1
+        result = yield from self._paged_reads.read(
+            Batch([(client, ask)], has_scripts=False), ask.keys
+        )
+        match result:
+            case (bytes(packed),):
+                self._send(client, ask, packed)
+            case _ if result is STALE_HEAD:
+                self._read_under_locks(client, ask, partial(self._send, client, ask))
+            case _:
+                self._answer(client, ask.rid, result)
 
     def _after_first_try(self, client: Address, ask: Transact, result: Reply | Failed) -> None:
         """Answer a client, unless its transaction has written nothing because it needs pages."""
@@ -182,22 +260,27 @@ class Transactions:
         if self._local.functions.reads.issuperset(functions):
             few = 1 < len(keys) <= config.TRANSACTION_ASKED_MAX and not ask.pipelined
             # Where transactions queue, no two readings would be equal.
-            if few and functions <= self._local.functions.steps and self._queue.busy(keys):
-                locked = partial(self._after_locking, ask, deadline, answer)
-                return self._queue.add(ask, deadline, locked)
-            return (yield from self._read(ask, deadline, answer))
-        if len(keys) == 1 and functions.isdisjoint(self._local.functions.several):
+            if (
+                few
+                and functions <= self._local.functions.steps
+                and any(map(self.queue.is_crowded, keys))
+            ):
+                return self._read_under_locks(
+                    client, ask, partial(self._after_locking, client, ask, deadline)
+                )
+            return (yield from self._read(client, ask, deadline))
+        one_function = len(keys) == 1 and functions.isdisjoint(self._local.functions.several)
+        if one_function and (ask.watched or not self._joins_queue(keys[0], functions)):
             commands = [pack_step(step.function, step.args) for step in ask.steps]
             args = ask.watched.get(keys[0], b""), *commands
             put = Put(self._rids.next(), keys[0], None, DEFAULT, STRONG, timeout)
             (done,) = yield [replace(put, function=b"kv:exec", args=args, follow=ask.pipelined)]
             return answer(reply_of(done))
-        return self._queue.add(ask, deadline, answer)
+        return self._commit(client, ask, keys)
 
-    def _read(
-        self, ask: Transact, deadline: Millis, answer: Callable[[Reply | Failed], None]
-    ) -> Steps[None]:
+    def _read(self, client: Address, ask: Transact, deadline: Millis) -> Steps[None]:
         """Carry out a transaction that only reads."""
+        answer = partial(self._after_first_try, client, ask)
         snapshots = Snapshots(self._local, self._rids, deadline)
         if ask.pipelined and not ask.watched:
             return answer((yield from snapshots.in_order(ask)))
@@ -207,23 +290,38 @@ class Transactions:
             if self._local.functions.steps.issuperset(
                 step.function for step in ask.steps
             ):  # a hold tells no version
-                locked = partial(self._after_locking, ask, deadline, answer)
-                return self._queue.add(ask, deadline, locked)
+                return self._read_under_locks(
+                    client, ask, partial(self._after_locking, client, ask, deadline)
+                )
             if self._local.now >= deadline:
                 break
         return answer(result)
 
     def _after_locking(
-        self,
-        ask: Transact,
-        deadline: Millis,
-        answer: Callable[[Reply | Failed], None],
-        result: Reply | Failed,
+        self, client: Address, ask: Transact, deadline: Millis, result: bytes | Failed
     ) -> None:
         """A key that is only read may be eventual, or become so between a reading and its hold."""
+        if (
+            isinstance(result, Failed)
+            and result.message == EVENTUAL_KEY
+            and self._local.now < deadline
+        ):
+            return self.tasks.start(self._read(client, ask, deadline))
         if isinstance(result, Failed) and result.message == EVENTUAL_KEY:
-            return self.tasks.start(self._read(ask, deadline, answer))
-        return answer(result)
+            result = CHANGING
+        return self._send(client, ask, result)
+
+    def _send(self, client: Address, ask: Transact, result: bytes | Failed) -> None:
+        """Answer with an outcome of the commit queue."""
+        local = self._local
+        if not isinstance(result, bytes):
+            return self._answer(client, ask.rid, result)
+        if ask.watched and result == _NULL:
+            for key in ask.watched:
+                local.activity.instruments.on_conflict(key)
+        return local.outbox.send(
+            client, Written(ask.rid, local.routes.epoch, 0, 0, 0, 0, {}, None, result)
+        )
 
     def _answer(self, client: Address, rid: int, result: Reply | Failed) -> None:
         epoch = self._local.routes.epoch
@@ -277,13 +375,10 @@ class Transactions:
         self.tasks.start(steps())
 
     def on_tick(self, now: Millis) -> None:
-        """Let queued transactions go on that have waited for long, and collect pages."""
-        self._queue.on_tick(now)
+        """Collect pages."""
         self._collector.on_tick(now)
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        self.scripts.check_invariants()
-        self._queue.check_invariants()
         self._collector.check_invariants()
         assert len(self._settling) <= self.tasks.transactions, f"nothing settles {self._settling}"

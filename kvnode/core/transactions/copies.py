@@ -59,6 +59,17 @@ class Copies:
         ended = 0 < version.expires_at <= self._local.cluster_wall
         return Content(None, cas=version.time) if ended else content_of(version)
 
+    def guess(self, key: bytes) -> Content | None:
+        """The same for a plan. A lock is taken to commit, and its release to be on the way."""
+        version = self.own_version(key)
+        if version is None:
+            return None
+        if version.intent is not None and version.intent.write is not None:
+            value, expires_at, meta = version.intent.write
+            version = Version(0, version.time, {}, value, expires_at, 0, 0, meta)
+        ended = 0 < version.expires_at <= self._local.cluster_wall
+        return Content(None, cas=version.time) if ended else content_of(version)
+
     def own_page(self, key: bytes, digest: bytes) -> bytes | None:
         """A page from this node's store."""
         version = self.own_version(key)

@@ -2,7 +2,7 @@
 
 Promises: a run that lacks a key or a page leaves no write and no message. The next one has the same
 random numbers and, if the versions allow it, the same time, so it asks for the same names. Never:
-decides whether an evaluation counts (`scripts.py`, `pagedreads.py`).
+decides whether an evaluation counts (`commit.py`, `pagedreads.py`).
 """
 
 from __future__ import annotations
@@ -26,14 +26,20 @@ from kvnode.core.state.ports import Publishes
 from kvnode.core.state.questions import Asker
 from kvnode.core.tasks.scheduler import Outcome, Steps
 from kvnode.core.transactions.copies import Copies
-from kvnode.core.transactions.locking import MoreKeys
 from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.scriptclock import ScriptClock, time_of
 from kvnode.protocol.messages import Error, Failed
-from kvnode.protocol.redis.databases import PAGES_HEADER
+from kvnode.protocol.redis.databases import TABLES_HEADER
 from kvnode.protocol.redis.pages import PAGED_PROTOCOL
 from kvnode.protocol.transactions import Transact
 from kvnode.protocol.types import Address, Time, WallMillis
+
+
+class MoreKeys(Struct, frozen=True):
+    """An evaluation is discarded, because a script has used these keys without declaring them."""
+
+    keys: tuple[bytes, ...]
+
 
 Evaluated: TypeAlias = tuple[tuple[bytes, ...], Changes, Time] | MoreKeys | Failed
 """The packed replies of each transaction of a batch, what they write together, and the time after which
@@ -58,10 +64,9 @@ class Batch(Struct, eq=False, gc=False):
     discarded_runs: int = 0
     micros: int = 0
     """The time of its last run, if that lacked keys."""
-    guess: tuple[Changes, Evaluated] | None = None
-    """Contents on which it was evaluated without a lock, and the outcome."""
-    retry_singly: bool = False
-    """Whether it was refused for what may be the fault of one transaction."""
+    pages_read: int = 0
+    publishing_steps: frozenset[int] = frozenset()
+    """Both of its last run. Steps are counted through all transactions."""
 
 
 def failure_of(problem: Problem) -> Failed:
@@ -70,7 +75,7 @@ def failure_of(problem: Problem) -> Failed:
 
 
 def refusal_of(batch: Batch, problem: Problem) -> Evaluated:
-    """The outcome of a batch that cannot be carried out. Several transactions are then tried singly."""
+    """The outcome of a batch that cannot be carried out. Several transactions are then tried in halves."""
     if len(batch.requests) > 1:
         return failure_of(problem)
     return (pack_reply(problem),), {}, 0
@@ -93,11 +98,15 @@ class Evaluator:
         local = self._local
         if self._publisher.staged:
             self._publisher.settle(batch, committed=False)
+        batch.publishing_steps = frozenset()
         job = self._job(batch, contents, wall)
         while True:
             result: Outcome
             if batch.has_scripts:
+                patience = local.now + config.SCRIPT_WAIT_S * 1000
                 (result,) = yield [job]
+                if local.now > patience and len(batch.requests) == 1:
+                    return NO_LUA  # its time is long past. In a batch the process refuses the late ones
             else:
                 result = paging.evaluate(local.functions, job, self.copies.own_page)
             if type(result) is not ScriptResult or len(result.replies) != len(batch.requests):
@@ -111,10 +120,11 @@ class Evaluator:
                 break
             job = replace(job, rid=self._rids.next())
         changes = result.changes
+        batch.pages_read = result.pages_read
         for key in changes:
-            if key not in contents and not key.startswith(PAGES_HEADER):
+            if key not in contents and key < TABLES_HEADER:
                 return NO_LUA
-        if local.paged_keys.hinted or not batch.has_scripts:
+        if local.paged_keys.hinted or result.paged:
             for key, content in contents.items():
                 local.paged_keys.note(key, changes.get(key, content).kind)
         after = time_of(result.latest) if result.latest else 0
@@ -173,5 +183,6 @@ class Evaluator:
         if any(counts.values()) and not job.receivers:
             job.receivers = tuple(counts.items())
             return False
+        batch.publishing_steps = frozenset(step for step, _ in result.messages)
         publisher.staged[batch] = [each for _, each in result.messages]
         return True

@@ -20,9 +20,10 @@ and the next one is sized by the replies of the last.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Sequence
-from itertools import islice, repeat, takewhile
+from itertools import accumulate, islice, repeat, takewhile
 from typing import Any
 
 from msgspec import Struct
@@ -298,6 +299,8 @@ def _together(waiting: deque[Entry], functions: Functions, most: int) -> int:
     if all(plain):
         return len(requests)
     commands = list(takewhile(bool, map(_runs, repeat(functions), islice(waiting, len(requests)))))
+    arguments = list(accumulate([len(runs[0].args) for runs in commands]))
+    del commands[bisect_right(arguments, config.GROUP_ARGUMENTS_MAX) :]
     reads = sum(1 for _ in takewhile(lambda runs: runs[0].function in functions.reads, commands))
     if reads == len(commands):
         return reads

@@ -33,6 +33,8 @@ HEAD_MARK = b"\xc1kvhead\xc1"
 To `find` them takes a fifth of the instructions of `in`."""
 ID_BYTES, NUMBER_BYTES, DIGEST_BYTES = 16, 6, 12
 ANCHOR = 0
+RECEIPTS = b"\0\0\0\0receipts"
+"""How an id ends that belongs to no collection."""
 NO_SINGLE_VALUE = "which cannot be read as one value"
 """How the error ends for a get of a stream, or of a collection that is larger than any value."""
 TOO_MUCH_AT_ONCE = "MB of large collections at once"
@@ -195,6 +197,16 @@ def page_key(collection: bytes, number: int) -> bytes:
 def split_page_key(key: bytes) -> tuple[bytes, int]:
     """The id and the number in the key of a page."""
     return key[len(PAGES_HEADER) : -NUMBER_BYTES], int.from_bytes(key[-NUMBER_BYTES:])
+
+
+def receipt_key(slot: int, number: int) -> bytes:
+    """The stored key for replies of forwarded transactions. It is hidden as a page is, and expires."""
+    return page_key(b"{%b}" % _tags()[2 * slot : 2 * slot + 2] + RECEIPTS, number)
+
+
+def is_receipt(key: bytes) -> bool:
+    """Whether a stored key is such a one."""
+    return key.startswith(PAGES_HEADER) and split_page_key(key)[0].endswith(RECEIPTS)
 
 
 def new_id(key: bytes, nonce: bytes) -> bytes:

@@ -14,6 +14,7 @@ from kvnode.protocol.redis.pages import (
     Child,
     Head,
     digest_of_page,
+    is_receipt,
     page_key,
     split_page_key,
     unpack_branch,
@@ -42,6 +43,8 @@ def page_problems(contents: Mapping[bytes, Content], *, collected: bool = True) 
         for root in head.roots:
             problems += _walk(contents, head, root.children, root.height, reached)
     for key, content in contents.items():
+        if is_receipt(key) and content.expires_at:
+            continue
         if key.startswith(PAGES_HEADER) and content.value is not None and key not in reached:
             collection, number = split_page_key(key)
             if collected or (collection in heads and not heads[collection].abandoned):

@@ -26,6 +26,7 @@ from kvnode.fronts.protocols import FUNCTIONS, SERVICES
 from kvnode.protocol.codec import MEMBER_PROTOCOL, NODE, OLDEST_PROTOCOL, Decoder, encode_batches
 from kvnode.protocol.messages import CONTROL, Get, Message, NodeReport, Put
 from kvnode.protocol.ring import Member, Ring
+from kvnode.protocol.transactions import ForwardTransaction
 from kvnode.protocol.types import Address, NodeId
 from kvnode.sim.world.clock import SkewedClock, Tenths, derive, millis, tenths
 from kvnode.sim.world.debts import Debts
@@ -34,7 +35,7 @@ from kvnode.sim.world.door import GUEST, SimDoor
 from kvnode.sim.world.network import Network
 from kvnode.sim.world.timeline import Timeline, Trace
 
-REQUESTS = frozenset({Get, Put})
+REQUESTS = frozenset({Get, Put, ForwardTransaction})
 """What must not arrive twice."""
 WAKES_WITHIN: Tenths = 5
 """A turn begins up to half a millisecond after what woke it, so turns are of one message or of

@@ -77,8 +77,7 @@ def test_a_script_that_takes_its_ballot_and_writes_nothing_keeps_nobody_waiting(
     world.run(1_000)
     SimLua(world)
     ask(world, "n3", "SET hot 1")
-    scripts = world.node("n1").node.scripts
-    scripts._contended, scripts._contended_until = {b"hot"}, float("inf")
+    world.node("n1").node._reception.transactions.queue.raced[b"hot"] = float("inf")
     assert ask(world, "n1", "EVAL return(redis.call('get',KEYS[1])) 1 hot") == [b"1"]
     told = send(world.node("n2").door.connect(), "INCR hot")
     world.run(config.YIELD_MS // 3)
@@ -115,19 +114,6 @@ def test_a_watch_sees_a_key_that_a_transaction_has_written_and_deleted():
     world.run_until(lambda: len(told) == 3)
 
     assert told[-1] is None
-
-
-def test_those_that_have_waited_too_long_contend_as_one():
-    world = World(1)
-    world.run(1_000)
-    queue = world.node("n1").node._reception.transactions._queue
-    queue._locked[b"hot"] += 1
-    lines = [("MULTI", "INCR hot", f"INCR k{n}", "EXEC") for n in range(30)]
-    told = [send(world.node("n1").door.connect(), *each) for each in lines]
-    world.run_until(lambda: all(len(replies) == 4 for replies in told))
-
-    assert sorted(replies[-1][0] for replies in told) == list(range(1, 31))
-    assert world.node("n1").local.counters["transactions_committed"] <= 3
 
 
 def test_a_transaction_that_fails_costs_those_that_ran_with_it_nothing():

@@ -11,8 +11,8 @@ from kvctl.scenarios.tools import SimTools
 from kvnode import config
 from kvnode.core.tasks.scheduler import Future
 from kvnode.core.topology.negotiation import Negotiation
-from kvnode.core.transactions.collector import PageCollector
 from kvnode.core.transactions.copies import Copies
+from kvnode.core.transactions.paged.collector import PageCollector
 from kvnode.core.values.store import FULL, OVERFULL
 from kvnode.protocol import messages as m
 from kvnode.protocol.backup.snapshots import OpenSnapshot, ReadSnapshot

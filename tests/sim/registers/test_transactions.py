@@ -7,10 +7,12 @@ from collections import Counter
 import pytest
 
 from kvnode import config
+from kvnode.core.transactions.plan import content_in_record
 from kvnode.core.values.consensus import decode_register
 from kvnode.protocol import messages as m
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import DEFAULT, decode_record
+from kvnode.sim.judge.pages import page_problems
 from kvnode.sim.judge.redis import ErrorReply
 from kvnode.sim.world.world import World
 from tests.harness.sim.dialogue import ask, send
@@ -267,18 +269,44 @@ def test_a_key_is_held_once_if_its_hold_has_computed_its_value(protocol, writes)
     assert ask(world, "n2", "MGET a b") == [[b"1", b"6"]]
 
 
-def test_a_hold_that_has_computed_at_another_time_is_repeated():
+def test_all_keys_of_a_transaction_get_their_expiry_from_one_time():
     world = world_of(3)
     *_, ends = in_multi(world, "SET a 1 PX 9000", "SET b 1 PX 9000", "PEXPIRETIME b")
     assert ask(world, "n2", "PEXPIRETIME a", "PEXPIRETIME b") == [ends, ends]
 
 
-def test_what_a_hold_has_written_is_taken_back_if_the_transaction_changes_nothing():
-    """At the time of the hold the new expiry is the earlier one. After a slow sync it is not."""
+def with_stale_copy():
+    """A world in which n1 has missed that b is 5."""
     world = world_of(3)
-    _, ends = ask(world, "n1", "SET b 1 PX 9000", "PEXPIRETIME b")
-    world.run(50)
-    for name in world.names:
-        world.disk(name).commit = (1_000, 1_000)
-    assert in_multi(world, "INCR a", f"PEXPIRE b {ends - world.wall_ms - 170} LT") == [1, 0]
-    assert ask(world, "n2", "PEXPIRETIME b") == [ends]
+    world.crash("n1")
+    ask(world, "n2", "SET b 5")
+    world.restart("n1")
+    world.run_until(lambda: world.voting)
+    return world
+
+
+def test_a_hold_with_a_value_from_a_wrong_guess_is_repeated():
+    world = with_stale_copy()
+    assert in_multi(world, "INCR a", "INCR b") == [1, 6]
+    assert ask(world, "n2", "GET b") == [b"6"]
+    assert not world.node("n1").local.counters["transactions_aborted"]
+
+
+def test_what_a_hold_has_written_is_taken_back_if_the_transaction_changes_nothing():
+    world = with_stale_copy()
+    assert in_multi(world, "INCR a", "SETNX b 1") == [1, 0]
+    assert ask(world, "n2", "GET b") == [b"5"]
+
+
+def test_the_pages_of_a_wrong_guess_are_taken_back():
+    world = with_stale_copy()
+    assert in_multi(world, "INCR a", "RPUSH b" + f" {'x' * 5_000}" * 9)[0] == 1
+    assert world.node("n2").node.report().keys == 2
+    assert not page_problems(contents_on(world, "n2"))
+
+
+def contents_on(world, name):
+    registers = {
+        k: decode_register(kept).value for k, kept in world.disk(name).kept_registers.items()
+    }
+    return {key: content_in_record(record) for key, record in registers.items()}

@@ -36,7 +36,7 @@ def test_names_made_from_a_counter_work_under_contention(world, prefix) -> None:
 
     def check(machine) -> None:
         for key in (b"id", b"a1", b"a10"):
-            version = machine.node.scripts.evaluator.copies.own_version(key)
+            version = machine.node._reception.transactions.queue.evaluator.copies.own_version(key)
             assert not (version and version.intent) or version.intent.first <= key
 
     world.after_turn.append(check)

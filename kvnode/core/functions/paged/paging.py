@@ -29,7 +29,7 @@ from kvnode.core.functions.content import (
     refused_read,
     too_large,
 )
-from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
+from kvnode.core.functions.evaluation import ScriptJob, ScriptResult, Step
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.paged.balance import Balancer
 from kvnode.core.functions.paged.entries import EMPTY_TREES, Paged, opened, paged_in
@@ -41,7 +41,7 @@ from kvnode.core.functions.registry import Functions, KeyedStep
 from kvnode.core.functions.replies import OverBudget, Replies
 from kvnode.core.functions.unpacked import as_stored
 from kvnode.protocol.limits import PAIR_SETTING
-from kvnode.protocol.redis.databases import split_key
+from kvnode.protocol.redis.databases import TABLES_HEADER, split_key
 from kvnode.protocol.redis.kinds import HEAD, HEAD_KINDS, STREAM, unpack_collection
 from kvnode.protocol.redis.pages import (
     TOO_MUCH_AT_ONCE,
@@ -123,9 +123,7 @@ class Paging:
         return function(content, step.args, self._job.wall)
 
     def step(self, step: KeyStep, held: Changes) -> tuple[Reply, Changes]:
-        """One step of a transaction. Raises `Refused` if that fails as a whole."""
-        if self._exceeded and len(self._job.transactions) > 1:
-            return None, {}  # the result is discarded, and each runs alone
+        """One step beside a script. Raises `Refused` if that fails as a whole."""
         own = {key: held[key] for key in (step.key, *step.more)}
         try:
             reply, changes = self._functions.run_step(step, own, self._apply)
@@ -134,6 +132,45 @@ class Paging:
         for key, content in changes.items():
             changes[key] = self.fit(*split_key(key), self._job.contents[key], as_stored(content))
         return DAMAGED if reply is NEEDS_PAGES else reply, changes
+
+    def transaction(self, steps: Sequence[Step], held: Changes) -> Changes:
+        """Carry out steps without scripts, and return their changes. Raises `Refused` if they fail.
+
+        A small collection stays unpacked between them. A string has to fit only in the end.
+        """
+        if self._exceeded:
+            return {}  # the result is discarded, and they run in smaller batches
+        own, written = dict(held), Changes()
+        for step in steps:
+            try:
+                reply, changes = self._functions.run_step(KeyStep(*step), own, self._apply)
+            except PagesMissing:
+                reply, changes = None, {}
+            for key, content in changes.items():
+                if content.kind and (
+                    paged_in(content) or len(content.value or b"") > self.room(key)
+                ):
+                    changes[key] = self._fit_stored(key, content)
+                elif content.cas:
+                    changes[key] = content._replace(cas=-1)  # which no client can name
+            self.replies.count_writes(changes, written)
+            self.replies.add(DAMAGED if reply is NEEDS_PAGES else reply)
+            own |= changes
+            written |= changes
+        for key, content in written.items():
+            if content.kind:
+                written[key] = as_stored(content)
+            elif len(key) + len(content.value or b"") > self._job.pair_bytes_max:
+                written[key] = self._fit_stored(key, content)
+        return written
+
+    def _fit_stored(self, key: bytes, content: Content) -> Content:
+        if key.startswith(TABLES_HEADER):
+            return content  # items have a limit of their own
+        db, name = split_key(key)
+        if db not in self._job.caches:
+            content = as_stored(content)
+        return self.fit(db, name, self._job.contents[key], content)
 
     def abort(self, refused: Refused) -> Problem:
         """A transaction of the job fails as a whole. Returns its reply."""
@@ -226,6 +263,8 @@ class Paging:
             assert self._reader.missing
         except Refused as refused:
             result.refusal = refused.problem
+        result.paged = True
+        result.pages_read = self._reader.count
         result.missing_pages = self._reader.missing
         result.exceeded |= self._reader.exceeded
         return result
@@ -293,18 +332,12 @@ def evaluate(functions: Functions, job: ScriptJob, find: FindPage | None = None)
     paging = Paging(functions, job, find)
     held, changed, packed = paging.open(), Changes(), []
     for steps in job.transactions:
-        own, written = dict(held), Changes()
         try:
-            for step in steps:
-                reply, changes = paging.step(KeyStep(*step), own)
-                paging.replies.count_writes(changes, written)
-                paging.replies.add(reply)
-                own |= changes
-                written |= changes
+            written = paging.transaction(steps, held)
         except Refused as refused:
             packed.append(pack_reply(paging.abort(refused)))
             continue
         packed.append(pack_reply(paging.replies.take()))
-        held = own
+        held |= written
         changed |= written
     return paging.result(packed, changed)

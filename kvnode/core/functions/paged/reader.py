@@ -82,6 +82,11 @@ class PageReader:
         self._bytes += size
 
     @property
+    def count(self) -> int:
+        """How many pages were decoded."""
+        return len(self._decoded)
+
+    @property
     def ahead(self) -> int:
         """How many neighbours on each side are fetched with a missing page. It grows with the pages
         that were read, so a walk through a collection needs few evaluations.

@@ -63,6 +63,7 @@ DECLARED = FunctionSet(
     blind={b"SET": _is_plain_set, b"SETEX": always, b"PSETEX": always, b"UNLINK": always},
     paged=streams.FUNCTIONS | table((b"kv:size", keys.size, 0, 0)),
     unpacked=_KINDS,
+    on_content=_STEPS,
     valueless=_WITHOUT_VALUE,
 )
 FUNCTIONS = Functions(DECLARED)

@@ -31,7 +31,14 @@ from kvnode.core.values.store import Unreadable
 from kvnode.protocol.messages import Failed, Put
 from kvnode.protocol.redis.databases import PAGES_HEADER
 from kvnode.protocol.redis.kinds import HEAD
-from kvnode.protocol.redis.pages import ANCHOR, Head, page_key, split_page_key, unpack_head
+from kvnode.protocol.redis.pages import (
+    ANCHOR,
+    Head,
+    is_receipt,
+    page_key,
+    split_page_key,
+    unpack_head,
+)
 from kvnode.protocol.types import DEFAULT, STRONG, Millis, version_token
 
 ALL_PAGES = span_after(b"", PAGES_HEADER)
@@ -111,7 +118,7 @@ class PageCollector:
         local, key = self._local, page_key(collection, ANCHOR)
         owners = local.routes.owners[local.routes.partition(key)]
         present = [owner for owner in owners if owner not in local.peers.avoided]
-        if local.me not in (present if full else present[:1]):
+        if is_receipt(key) or local.me not in (present if full else present[:1]):
             return False
         anchor = self._copies.own(key, even_locked=True)
         if anchor is None or anchor.value is None:

@@ -23,8 +23,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Sends
 from kvnode.core.tasks.scheduler import Coroutine, Tasks
 from kvnode.core.transactions.copies import STALE_HEAD
-from kvnode.core.transactions.evaluator import Batch, Evaluator, failure_of
-from kvnode.core.transactions.locking import MoreKeys
+from kvnode.core.transactions.evaluator import Batch, Evaluator, MoreKeys, failure_of
 from kvnode.protocol.counts import DOOR_PREFIX
 from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
 from kvnode.protocol.redis.databases import client_key

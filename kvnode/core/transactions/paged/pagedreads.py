@@ -16,8 +16,8 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
 from kvnode.core.tasks.scheduler import Coroutine
 from kvnode.core.transactions.copies import STALE_HEAD
-from kvnode.core.transactions.evaluator import Batch, Evaluator
-from kvnode.core.transactions.locking import MoreKeys, reply_of
+from kvnode.core.transactions.evaluator import Batch, Evaluator, MoreKeys
+from kvnode.core.transactions.locking import reply_of
 from kvnode.protocol.messages import Failed, Get
 from kvnode.protocol.transactions import KeyStep, Transact
 

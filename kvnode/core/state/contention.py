@@ -1,0 +1,54 @@
+"""The keys that transactions of other nodes use at the same time as this node's writes.
+
+Promises: it is empty while nodes do not meet. Never: is relied on for safety.
+"""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from kvnode import config
+from kvnode.protocol.types import Intent, Millis, NodeId
+
+
+class ContendedKey(Struct, gc=False):
+    """What is known of one."""
+
+    until: Millis
+    users: dict[NodeId, Millis] = {}
+    """At a leader: node -> when a transaction of its clients last had to lock the key."""
+
+
+class Contention:
+    """Those of one node."""
+
+    def __init__(self) -> None:
+        self.keys: dict[bytes, ContendedKey] = {}
+        """The first is the next to end."""
+        self.own_intents = range(0)
+        """The ids of this node's transactions since its boot."""
+
+    def note_lock(self, key: bytes, intent: Intent, now: Millis) -> None:
+        """A write of this node has met a lock."""
+        if intent.id not in self.own_intents:
+            self.mark(key, now)
+
+    def mark(self, key: bytes, now: Millis) -> None:
+        """A key is contended for a while from now."""
+        known = self.keys.pop(key, None) or ContendedKey(0)
+        known.until = now + config.FORWARD_CONTENDED_MS
+        if len(self.keys) < config.CONTENDED_KEYS_MAX:
+            self.keys[key] = known
+
+    def is_shared(self, key: bytes, node: NodeId, now: Millis) -> bool:
+        """Whether another node than this one has had a key locked here lately."""
+        known = self.keys.get(key)
+        since = now - config.FORWARD_CONTENDED_MS
+        return known is not None and any(
+            at > since for user, at in known.users.items() if user != node
+        )
+
+    def expire(self, now: Millis) -> None:
+        """Forget the keys whose time is over."""
+        while self.keys and next(iter(self.keys.values())).until <= now:
+            del self.keys[next(iter(self.keys))]

@@ -1,0 +1,307 @@
+"""One batch of the commit queue: evaluate, validate, commit.
+
+Promises: every reply rests on contents that its keys held at one moment, at which its writes took effect.
+Never: holds a lock while a batch is evaluated for the first time.
+
+    evaluate     on guesses, without a lock (`plan.py`)
+    validate     by one read, by `kv:swap`, or by the holds of its locks (`locking.py`)
+                 a wrong guess: evaluate again on what was found, and keep the locks
+    commit       the swap, or the first key
+
+See docs/internals/commit-queue.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from operator import attrgetter
+from typing import Protocol, TypeAlias, TypeGuard
+
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.functions import GONE, Content, Problem, Reply
+from kvnode.core.functions.evaluation import swapping
+from kvnode.core.functions.packing import pack_reply
+from kvnode.core.state.local import Local
+from kvnode.core.tasks.scheduler import Coroutine, Future, Tasks
+from kvnode.core.transactions.evaluator import Evaluator
+from kvnode.core.transactions.locking import (
+    EXPIRING,
+    Attempt,
+    IntentWrites,
+    new_intent,
+    new_rank,
+    reply_of,
+)
+from kvnode.core.transactions.pending import HANDED_BACK, Pending
+from kvnode.core.transactions.plan import BatchPlan, Planner, content_in_record
+from kvnode.core.transactions.receipts import is_used, receipt_with
+from kvnode.protocol.messages import Error, Failed, Put, Written
+from kvnode.protocol.transactions import SWAP, transaction_problem
+from kvnode.protocol.types import DEFAULT, STRONG, Millis
+
+ReadList: TypeAlias = Callable[[list[bytes], Callable[[list[bytes] | None], object]], bool]
+"""Begins to read keys at one moment, if it can (`requests/glances.py`)."""
+Progress: TypeAlias = "BatchPlan | Reply | Failed"
+"""A plan that is not validated yet; or the end: the packed replies, a problem, null for a WATCH, a failure."""
+
+_must_lock = attrgetter("must_lock")
+_SWAPPED = pack_reply(1)
+
+
+class BatchHost(Protocol):
+    """What a batch needs of its queue."""
+
+    local: Local
+    tasks: Tasks
+    evaluator: Evaluator
+    read_list: ReadList
+    finishing: set[int]
+    """The ids of the attempts whose keys this node releases."""
+    raced: dict[bytes, Millis]
+    """Key whose swap has met another writer -> until when batches take their ballot first."""
+
+    def top_up(self, commit: BatchCommit) -> None:
+        """Add the transactions on the same single key that have come since the batch began."""
+
+    def claim(self, commit: BatchCommit, keys: Iterable[bytes]) -> bool:
+        """Give a batch its undeclared keys. False if its transactions have gone back into the queue."""
+
+    def gives_way(self, commit: BatchCommit) -> bool:
+        """Whether an aborted batch had better go to another node than try again."""
+
+    def finish(self, commit: BatchCommit, result: Reply | Failed) -> None:
+        """Answer the transactions of a batch, or queue them again."""
+
+
+class BatchCommit:
+    """One batch."""
+
+    def __init__(self, host: BatchHost, members: list[Pending]) -> None:
+        self._host = host
+        self._local = local = host.local
+        self.members = members
+        self.planner = Planner(local, host.tasks, host.evaluator, members)
+        self.claimed: list[bytes] = []
+        self.began = now = local.now
+        self.allowed_ms = min([min(each.timeout, each.deadline - now) for each in members])
+        self._extra_keys = 0
+        self._declared = len(self.planner.keys) + len(self.planner.overwritten)
+        self._rank = new_rank(local)
+        self.locks = False
+        """Whether it has begun to lock."""
+
+    @property
+    def _deadline(self) -> Millis:
+        """Evaluations have limits of their own, and each page or undeclared key takes time."""
+        extra = self.planner.computed_ms + config.PAGE_MS * self._extra_keys
+        return self.began + self.allowed_ms + extra
+
+    def run(self) -> Coroutine[None]:
+        """Carry the batch out. It ends when its keys are free again."""
+        host, planner = self._host, self.planner
+        must_lock = any(map(_must_lock, self.members))
+        result: Progress
+        if self._declared == 1 and not must_lock:
+            result = yield from self._with_swap(planner.keys[0])
+        else:
+            result = yield from planner.plan({}, self.allowed_ms)
+        if type(result) is BatchPlan:
+            if len(planner.keys) > self._declared and not host.claim(self, planner.keys):
+                return None
+            reads_only = result.replies and not (
+                result.changes or must_lock or self._needs_receipts(result)
+            )
+            if not (reads_only and (yield from self._confirmed_by_reading(result))):
+                return (yield from self._with_locks(result))
+            result = result.replies
+        assert not isinstance(result, BatchPlan)
+        return host.finish(self, result)
+
+    # ---- without locks ---------------------------------------------------------------------
+
+    def _needs_receipts(self, plan: BatchPlan) -> bool:
+        """Whether a plan has an effect, or a long reply, and a forwarded transaction."""
+        for each, reply in zip(self.members, plan.replies, strict=True):
+            if each.receipt is None:
+                continue
+            if (
+                plan.changes
+                or self.planner.batch.publishing_steps
+                or len(reply) > config.RECEIPT_BYTES_MAX
+            ):
+                return True
+        return False
+
+    def _confirmed_by_reading(self, plan: BatchPlan) -> Coroutine[bool]:
+        keys, read = list(plan.reads), Future()
+        if not keys:
+            return True
+        records = (yield read) if self._host.read_list(keys, read.resolve) else None
+        if records is None:
+            return False
+        return plan.holds_with(dict(zip(keys, map(content_in_record, records), strict=True)))
+
+    def _with_swap(self, key: bytes) -> Coroutine[Progress]:
+        """One round, if the guess is right. A swap that finds another value keeps its ballot and its
+        rank, so other nodes let the next one through.
+        """
+        host, planner = self._host, self.planner
+        promised = key in host.raced
+        if promised:  # a guess would be wrong: have the ballot first
+            yield [self._put(key, SWAP, (b"no digest", b""))]
+            host.top_up(self)
+        for _ in range(config.SCRIPT_SWAPS_MAX):
+            plan = yield from planner.plan({}, self.allowed_ms)
+            if promised and not (type(plan) is BatchPlan and plan.changes):
+                yield [self._put(key, b"EXISTS", ())]  # other nodes wait for an Accept
+            if _uses_one_key(plan) and not plan.changes:
+                host.raced.pop(key, None)
+                plan = yield from self._after_reading(key, plan)
+            if not _uses_one_key(plan) or self._needs_receipts(plan):
+                return plan
+            if not plan.changes:
+                return plan.replies
+            swap = self._put(
+                key, SWAP, swapping(plan.reads[key], plan.changes[key], dated=plan.after > 0)
+            )
+            (answer,) = yield [replace(swap, after=plan.after) if plan.after else swap]
+            if type(answer) is Written and answer.reply == _SWAPPED:
+                return plan.replies
+            if failure := reply_of(answer):
+                planner.failed_keys.add(key)
+                return failure
+            host.raced.setdefault(key, self._local.now + config.CONTENDED_MS)
+            planner.forget_guesses()
+            promised = True
+        self.began = self._local.now
+        return plan
+
+    def _after_reading(
+        self, key: bytes, plan: BatchPlan
+    ) -> Coroutine[BatchPlan | Problem | Failed]:
+        """A plan for what a strong read finds in its one key."""
+        if self.planner.was_fetched(key, plan.reads[key]):
+            return plan
+        content = yield from self._host.evaluator.copies.get(key, max(1, int(self.allowed_ms)))
+        if isinstance(content, Failed):
+            self.planner.failed_keys.add(key)
+            return content
+        if plan.holds_with({key: content}):
+            return plan
+        return (yield from self.planner.plan({key: content}, self.allowed_ms))
+
+    def _put(self, key: bytes, name: bytes, args: tuple[bytes, ...]) -> Put:
+        rid, ms = self._host.tasks.rids.next(), int(self.allowed_ms) or 1
+        return Put(rid, key, None, DEFAULT, STRONG, ms, number=self._rank, function=name, args=args)
+
+    # ---- with locks ------------------------------------------------------------------------
+
+    def _with_locks(self, plan: BatchPlan) -> Coroutine[None]:
+        """An attempt that others abort begins again, with its old age."""
+        host, local, first = self._host, self._local, self.members[0]
+        self.locks = True
+        if first.has_scripts:
+            local.counters["scripts_locked"] += len(self.members)
+        splits = first.request.pipelined and len(self.members) == 1
+        tries = 1 if splits else config.TRANSACTION_TRIES
+        while keys := plan.reads.keys() | plan.changes.keys():
+            intent = new_intent(local, min(keys), len(keys), self._rank)
+            writes = IntentWrites(local, host.tasks.rids, intent)
+            attempt = Attempt(local, writes, first.request.watched, self._deadline)
+            result = yield from self._attempt(attempt, plan)
+            self.planner.failed_keys = attempt.failed_keys
+            outcome = "committed" if isinstance(result, tuple) else "aborted"
+            local.counters["transactions_" + outcome] += 1
+            again = isinstance(result, BatchPlan)
+            if isinstance(result, Failed) and result.error == Error.OVERLOADED:
+                tries -= result is not EXPIRING  # that passes once the slowest clock has caught up
+                again = tries > 0 and local.now < self._deadline and not result.maybe_applied
+                again = again and not host.gives_way(self)
+            if isinstance(result, BatchPlan):
+                plan = result
+            elif again:
+                plan = BatchPlan(dict.fromkeys([*self.planner.keys, attempt.first], GONE))
+            else:
+                host.finish(self, result)
+            host.finishing.add(intent.id)
+            yield from attempt.end()
+            host.finishing.discard(intent.id)
+            if not again:
+                return None
+        return host.finish(self, HANDED_BACK if self._needs_receipts(plan) else plan.replies)
+
+    def _attempt(self, attempt: Attempt, plan: BatchPlan) -> Coroutine[Progress]:
+        """Hold keys until the plan is validated and staged, and commit it. Ends with a plan if that
+        has a smaller key than the first one.
+        """
+        while True:
+            wanted = self._wanted(plan)
+            if min(wanted, default=attempt.first) < attempt.first:
+                return plan
+            if problem := transaction_problem(list(wanted), 0):
+                return Failed(0, 0, Error.INVALID, problem)
+            size = sum([len(content.value or b"") for content in plan.changes.values()])
+            pages = len(wanted) - self._declared + size // config.PAGE_BYTES_MAX
+            self._extra_keys = max(self._extra_keys, pages)
+            attempt.deadline = self._deadline
+            attempt.writes.after = plan.after
+            stop = yield from attempt.hold(attempt.missing(wanted), self.planner.overwritten)
+            if stop != ():
+                return stop
+            handed_back = self._hand_back(attempt, plan)
+            if not self.members:
+                return HANDED_BACK
+            if handed_back or not (plan.replies and plan.holds_with(attempt.contents)):
+                renewed = yield from self.planner.plan(
+                    attempt.contents, self.allowed_ms, locked=True
+                )
+                if not isinstance(renewed, BatchPlan):
+                    return renewed
+                plan = renewed
+            elif not attempt.missing(wanted):
+                assert plan.reads.keys() <= attempt.contents.keys(), "a guess would be committed"
+                self._note_users(plan)
+                return (yield from attempt.commit(wanted.get(attempt.first))) or plan.replies
+
+    def _wanted(self, plan: BatchPlan) -> dict[bytes, Content | None]:
+        """The keys that a plan has to hold, with their new contents."""
+        wanted: dict[bytes, Content | None] = {**dict.fromkeys(plan.reads), **plan.changes}
+        if plan.changes:
+            for each, reply in zip(self.members, plan.replies, strict=True):
+                if each.receipt is not None and len(reply) <= config.RECEIPT_BYTES_MAX:
+                    wanted[each.receipt.key] = receipt_with(each.receipt, reply)
+        return wanted
+
+    def _hand_back(self, attempt: Attempt, plan: BatchPlan) -> bool:
+        """Take the forwarded transactions out of the batch that this plan must not commit."""
+        unfit, steps = [], range(0)
+        for each, reply in zip(self.members, plan.replies, strict=False):
+            steps = range(steps.stop, steps.stop + len(each.request.steps))
+            if each.receipt is None:
+                continue
+            found = attempt.contents.get(each.receipt.key)
+            taken_back = found is not None and is_used(each.receipt, found)
+            late = self._local.now >= each.deadline
+            publishes = not self.planner.batch.publishing_steps.isdisjoint(steps)
+            if taken_back or late or publishes or len(reply) > config.RECEIPT_BYTES_MAX:
+                unfit.append(each)
+        for each in unfit:
+            self.members.remove(each)
+            each.answer(HANDED_BACK)
+        return bool(unfit)
+
+    def _note_users(self, plan: BatchPlan) -> None:
+        """Keys stay contended while transactions of several nodes would lock them."""
+        local = self._local
+        if local.contention.keys and not _uses_one_key(plan):
+            for each in self.members:
+                for contended in filter(None, map(local.contention.keys.get, each.keys)):
+                    contended.users[each.origin or local.me] = local.now
+
+
+def _uses_one_key(plan: object) -> TypeGuard[BatchPlan]:
+    if type(plan) is not BatchPlan or not plan.replies:
+        return False
+    return len(plan.reads) == 1 and plan.changes.keys() <= plan.reads.keys()

@@ -1,0 +1,58 @@
+"""A transaction on its way through the commit queue.
+
+Promises: `answer` is called once. Never: knows who its client is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeAlias
+
+from msgspec import Struct
+
+from kvnode import config
+from kvnode.protocol.messages import Error, Failed
+from kvnode.protocol.transactions import SCRIPT, ReceiptName, Transact
+from kvnode.protocol.types import Millis, NodeId
+
+OnOutcome: TypeAlias = Callable[[bytes | Failed], None]
+"""Is given the packed reply of a transaction, or its failure."""
+HANDED_BACK = Failed(0, 0, Error.REFUSED, "the node that was asked has to commit this itself")
+
+
+class Pending(Struct, eq=False):
+    """One transaction."""
+
+    request: Transact
+    keys: list[bytes]
+    """Those for which it queues: its own, and undeclared ones that others use."""
+    answer: OnOutcome
+    timeout: Millis
+    """How long it may take once its batch has begun."""
+    deadline: Millis
+    """When it is refused, if it still waits."""
+    has_scripts: bool = False
+    must_lock: bool = False
+    """Whether nothing but locks may validate it."""
+    may_forward: bool = True
+    requeued: bool = False
+    """Whether it was queued again after a conflict with another node. That happens once."""
+    gives_up_at: Millis = 0
+    """If it is impatient: when it is refused in place of `deadline`."""
+    batch_max: int = config.BATCH_WEIGHT_MAX
+    """The most transactions of a batch that it is in."""
+    origin: NodeId | None = None
+    receipt: ReceiptName | None = None
+    """Both are set if another node has forwarded it."""
+    _weight: int = 0
+
+    @property
+    def weight(self) -> int:
+        """About how much work it is, in commands."""
+        if not self._weight:
+            for step in self.request.steps:
+                args = step.args[1:] if step.function == SCRIPT else step.args
+                self._weight += config.SCRIPT_WEIGHT if step.function == SCRIPT else 1
+                self._weight += (len(args) + len(step.more)) // config.WEIGHT_ARGUMENTS
+                self._weight += sum(map(len, args)) // config.WEIGHT_BYTES
+        return self._weight

@@ -1,0 +1,197 @@
+"""Plans: what a batch would answer and write, if its keys hold what it was evaluated on.
+
+Promises: a plan names every content that it rests on. Never: takes a lock, or decides that a plan
+counts (`commit.py`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from msgspec import Struct
+
+from kvnode import config
+from kvnode.core.functions import GONE, Content
+from kvnode.core.functions.content import Changes, Problem
+from kvnode.core.functions.paged.reader import DAMAGED
+from kvnode.core.functions.stored import content_of, newest_of
+from kvnode.core.state.local import Local
+from kvnode.core.tasks.scheduler import Coroutine, Tasks
+from kvnode.core.transactions.copies import STALE_HEAD
+from kvnode.core.transactions.evaluator import Batch, Evaluator, MoreKeys, refusal_of
+from kvnode.core.transactions.locking import EXPIRING
+from kvnode.core.transactions.moment import moment_of
+from kvnode.core.transactions.pending import Pending
+from kvnode.core.transactions.sizes import values_problem
+from kvnode.protocol.messages import Error, Failed, Get, Got
+from kvnode.protocol.redis.kinds import PAGE
+from kvnode.protocol.redis.pages import digest_of_page
+from kvnode.protocol.transactions import transaction_problem
+from kvnode.protocol.types import DEFAULT, STRONG, Millis, Time, WallMillis, decode_record
+
+
+class BatchPlan(Struct, frozen=True, gc=False):
+    """The result of one evaluation."""
+
+    reads: Changes
+    wall: WallMillis = 0
+    replies: tuple[bytes, ...] = ()
+    """Packed, one for each transaction. None at all if the guesses contradict each other: then the keys
+    have to be read first."""
+    changes: Changes = {}
+    after: Time = 0
+    """The writes must be dated later than this (`scriptclock.py`)."""
+
+    def holds_with(self, found: Mapping[bytes, Content]) -> bool:
+        """Whether it stays the same if some of its keys turn out to have these contents."""
+        tombstones = []
+        for key, guess in self.reads.items():
+            content = found.get(key, guess)
+            if content == guess:
+                continue
+            if content.value is not None or guess.value is not None:
+                return False
+            if self.after and content.cas > guess.cas:
+                return False
+            tombstones.append(content)
+        return not tombstones or moment_of(tombstones, self.wall) == self.wall
+
+
+class Planner:
+    """Evaluates one batch, as often as it takes."""
+
+    def __init__(
+        self, local: Local, tasks: Tasks, evaluator: Evaluator, members: list[Pending]
+    ) -> None:
+        self._local = local
+        self._tasks = tasks
+        self._evaluator = evaluator
+        self._members = members
+        self.batch = Batch([], members[0].has_scripts)
+        keys = members[0].request.keys
+        if len(members) > 1:
+            keys = list({key: None for each in members for key in each.request.keys})
+        self.overwritten: Changes = {}
+        """The keys whose old values do not matter, as if they had none."""
+        if len(keys) > 1 and not self.batch.has_scripts:
+            self.overwritten = _overwritten(members, local.settings.max_pair_bytes)
+            keys = [key for key in keys if key not in self.overwritten]
+        self.keys = keys
+        """All others that any evaluation has used."""
+        self._fetched: Changes = {}
+        self.failed_keys: set[bytes] = set()
+        self.evaluating_since: Millis = 0
+        """0 while it waits for no evaluation."""
+        self.computed_ms: Millis = 0
+
+    def plan(
+        self, known: Mapping[bytes, Content], timeout: Millis, *, locked: bool = False
+    ) -> Coroutine[BatchPlan | Problem | Failed]:
+        """Evaluate on these contents, and on guesses for the other keys.
+
+        locked: whether the batch holds them. Then it reads no other key, which could end in a deadlock.
+        """
+        local, batch = self._local, self.batch
+        batch.requests = [(local.me, each.request) for each in self._members]
+        batch.discarded_runs = 0
+        if locked:
+            self._keep_pages(known.values())
+        reads: Changes = {}
+        wanted: Sequence[bytes] = self.keys
+        wall: WallMillis | None = None
+        while True:
+            unknown = self._guess(wanted, known, reads)
+            if (
+                unknown
+                and not locked
+                and (failure := (yield from self._fetch(unknown, reads, timeout)))
+            ):
+                return failure
+            certain = locked and reads.keys() <= known.keys()
+            wall = moment_of(reads.values(), wall or local.cluster_wall)
+            if wall is None:
+                return EXPIRING if certain else BatchPlan(reads)
+            began = self.evaluating_since = local.now
+            evaluated = yield from self._evaluator.evaluate(batch, reads | self.overwritten, wall)
+            self.evaluating_since = 0
+            written = len(evaluated[1]) if type(evaluated) is tuple else 0
+            if max(len(reads), written) + batch.pages_read > config.LARGE_PLAN_KEYS:
+                yield self._tasks.sleep(0)
+            self.computed_ms += local.now - began
+            if evaluated is STALE_HEAD:
+                if not certain:
+                    return BatchPlan(reads)
+                # If this is committed, the head was locked all the time, and so the page is lost.
+                evaluated = refusal_of(batch, DAMAGED)
+            if isinstance(evaluated, tuple):
+                return BatchPlan(reads, wall, *evaluated)
+            if not isinstance(evaluated, MoreKeys):
+                return evaluated
+            wanted = evaluated.keys
+            self.keys = [*self.keys, *wanted]
+            if problem := self._too_many():
+                return problem
+
+    def _too_many(self) -> Problem | Failed | None:
+        if problem := transaction_problem(self.keys, 0):
+            return Failed(0, 0, Error.INVALID, problem)
+        return values_problem(self._local, self._members[0].request, self.keys)
+
+    def _guess(
+        self, keys: Iterable[bytes], known: Mapping[bytes, Content], reads: Changes
+    ) -> list[bytes]:
+        """Add a content for each key to `reads`. Returns those of which this node knows nothing."""
+        unknown = []
+        for key in keys:
+            content = known.get(key) or self._evaluator.copies.guess(key) or self._fetched.get(key)
+            reads[key] = content or GONE
+            if content is None:
+                unknown.append(key)
+        return unknown
+
+    def _fetch(
+        self, keys: list[bytes], reads: Changes, timeout: Millis
+    ) -> Coroutine[Failed | None]:
+        rids, ms = self._tasks.rids, max(1, int(timeout))
+        gets = [Get(rids.next(), key, DEFAULT, STRONG, ms, follow=True) for key in keys]
+        failure = None
+        for key, answer in zip(keys, (yield gets), strict=True):
+            if isinstance(answer, Got):
+                reads[key] = self._fetched[key] = content_in_record(answer.record)
+            else:
+                self.failed_keys.add(key)
+                failure = Failed(0, 0, answer.error, answer.message, answer.hint)
+        return failure
+
+    def was_fetched(self, key: bytes, content: Content) -> bool:
+        """Whether a strong read for this batch has found this content."""
+        return self._fetched.get(key) is content
+
+    def forget_guesses(self) -> None:
+        """What was read of other nodes' keys is out of date."""
+        self._fetched.clear()
+
+    def _keep_pages(self, contents: Iterable[Content]) -> None:
+        """Pages that the batch has locked cannot be fetched, but their holds have read them."""
+        for content in contents:
+            if content.kind == PAGE and content.value:
+                self.batch.pages[digest_of_page(content.value)] = content.value
+
+
+def content_in_record(record: bytes) -> Content:
+    """What a read has found."""
+    return content_of(newest_of(decode_record(record))) if record else GONE
+
+
+def _overwritten(members: list[Pending], limit: int) -> Changes:
+    """The keys that get nothing but a plain SET. One beyond the limit may depend on the old size."""
+    written, read = [], set[bytes]()
+    for each in members:
+        read.update(each.request.watched)
+        for step in each.request.steps:
+            plain = step.function == b"SET" and len(step.args) == 1
+            if plain and len(step.key) + len(step.args[0]) <= limit:
+                written.append(step.key)
+            else:
+                read.update((step.key, *step.more))
+    return {key: GONE for key in written if key not in read}

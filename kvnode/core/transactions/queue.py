@@ -1,0 +1,318 @@
+"""The commit queue: transactions of one node that share a key wait for each other here, and run as one.
+
+Promises: each gets the reply that it would have had alone, just after those before it. The oldest
+transaction on a key is in its next batch. Never: is needed for safety: validation is (`commit.py`).
+
+    add ─► forwarded, if other nodes use its keys (`forwarding.py`)
+        ─► a batch of its own, if its keys are free
+        ─► waiting ─► the next batch, with all that are connected to it by their keys
+
+See docs/internals/commit-queue.md "Batches".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec import Struct
+
+from kvnode import config
+from kvnode.core.functions import Reply
+from kvnode.core.functions.packing import pack_reply
+from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
+from kvnode.core.state.local import Local
+from kvnode.core.state.ports import Publishes
+from kvnode.core.tasks.scheduler import Coroutine, Tasks
+from kvnode.core.transactions.commit import BatchCommit, ReadList
+from kvnode.core.transactions.evaluator import Evaluator
+from kvnode.core.transactions.forwarding import Forwarding
+from kvnode.core.transactions.locking import ABORTED, is_committed
+from kvnode.core.transactions.pending import HANDED_BACK, Pending
+from kvnode.protocol.messages import Error, Failed
+from kvnode.protocol.transactions import CONTENDED
+from kvnode.protocol.types import Millis
+
+_OWN_FAULTS = (Error.INVALID, Error.CONFLICT, Error.REFUSED)
+"""The errors that one transaction may cause for its whole batch."""
+_BUG = Failed(
+    0, 0, Error.INDETERMINATE, "a bug in kvnode ended this", "kvctl check", maybe_applied=True
+)
+
+
+class NextBatch(Struct, eq=False):
+    """Waiting transactions that are about to run together."""
+
+    members: list[Pending] = []
+    weight: int = 0
+    batch_max: int = config.BATCH_WEIGHT_MAX
+
+
+class CommitQueue:
+    """The batches of one node, and the transactions that wait for them."""
+
+    def __init__(
+        self, local: Local, tasks: Tasks, read_list: ReadList, publisher: Publishes
+    ) -> None:
+        self.local = local
+        self.tasks = tasks
+        self.read_list = read_list
+        self._publisher = publisher
+        self.evaluator = Evaluator(local, tasks.rids, publisher)
+        self.forwarding = Forwarding(local, tasks, self.add)
+        self.finishing: set[int] = set()
+        self.raced: dict[bytes, Millis] = {}
+        self._running: dict[BatchCommit, None] = {}
+        self._claims: dict[bytes, BatchCommit] = {}
+        self.waiting: list[Pending] = []
+        """The oldest first. Invariant: while there are any, a batch runs or `_due`."""
+        self.awaited: set[bytes] = set()
+        """Their keys."""
+        self._due = False
+        """Whether the next turn looks who can begin."""
+
+    def add(self, pending: Pending) -> None:
+        """Carry out a transaction when its turn has come."""
+        local = self.local
+        if pending.request.watched:
+            pending.must_lock = True
+            pending.batch_max = 1
+        if local.contention.keys and self.forwarding.takes(pending):
+            return None
+        if self._claims.keys().isdisjoint(pending.keys) and self.awaited.isdisjoint(pending.keys):
+            return self._begin([pending])
+        if len(self.waiting) >= config.SCRIPTS_WAITING_MAX:
+            text = f"{config.SCRIPTS_WAITING_MAX} scripts and transactions wait here"
+            return pending.answer(Failed(0, 0, Error.OVERLOADED, text))
+        if len(pending.keys) > 1 and not pending.has_scripts:
+            local.counters["transactions_queued"] += 1
+            for key in filter(self._claims.__contains__, pending.keys):
+                local.activity.instruments.on_conflict(key)
+        self.awaited.update(pending.keys)
+        return self.waiting.append(pending)
+
+    def is_crowded(self, key: bytes) -> bool:
+        """Whether a write of this key had better join the queue than wait for each lock."""
+        if key in self.local.contention.keys:
+            return True
+        return key in self.awaited and key in self._claims and self._claims[key].locks
+
+    # ---- batches ---------------------------------------------------------------------------
+
+    def _begin(self, members: list[Pending]) -> None:
+        commit = BatchCommit(self, members)
+        self._running[commit] = None
+        for each in members:
+            commit.claimed += each.keys
+        self._claims.update(dict.fromkeys(commit.claimed, commit))
+        self.tasks.start(self._run(commit))
+
+    def _run(self, commit: BatchCommit) -> Coroutine[None]:
+        try:
+            yield from commit.run()
+        except AssertionError:
+            raise
+        except Exception as bug:  # noqa: BLE001 -- its keys must not stay claimed
+            self.finish(commit, _BUG)
+            self.local.outbox.soon(_raise, bug)
+        del self._running[commit]
+        for key in commit.claimed:
+            if self._claims.get(key) is commit:
+                del self._claims[key]
+        if self.waiting and not self._due:
+            self._due = True  # not at once: a long line that fails would all be on the stack
+            self.local.outbox.soon(self._dispatch, None)
+
+    def _dispatch(self, _: None = None) -> None:
+        """Begin all whose turn has come, and refuse those that have waited for too long."""
+        self._due = False
+        now, slow = self.local.now, self._lua_is_slow()
+        # Whether a transaction has scripts -> the keys for which it has to wait.
+        blocked = {True: set(self._claims), False: set(self._claims)}
+        if slow:
+            blocked[False] = {
+                k for k, c in self._claims.items() if c.locks or not c.planner.batch.has_scripts
+            }
+        batches: list[NextBatch] = []
+        batch_of: dict[bytes, NextBatch] = {}
+        overdue, rest = [], []
+        for each in self.waiting:
+            free = blocked[each.has_scripts].isdisjoint(each.keys)
+            if now >= each.deadline or (not free and 0 < each.gives_up_at <= now):
+                overdue.append(each)
+            elif self.local.contention.keys and self.forwarding.takes(each):
+                continue
+            elif not (free and _join(each, batches, batch_of)):
+                rest.append(each)
+                keys = [key for key in each.keys if key not in batch_of]
+                blocked[True].update(keys)
+                if not (slow and each.has_scripts):
+                    blocked[False].update(keys)
+        self._set_waiting(rest)
+        for batch in batches:
+            if batch.members:
+                self._begin(batch.members)
+        for each in overdue:
+            each.answer(ABORTED)
+
+    def _set_waiting(self, waiting: list[Pending]) -> None:
+        self.waiting = waiting
+        self.awaited.clear()
+        for each in waiting:
+            self.awaited.update(each.keys)
+
+    def _lua_is_slow(self) -> bool:
+        since = self.local.now - config.SLOW_SCRIPT_MS
+        return any(0 < each.planner.evaluating_since < since for each in self._running)
+
+    def top_up(self, commit: BatchCommit) -> None:
+        """Add the transactions on the same single key that have come since the batch began."""
+        batches: list[NextBatch] = []
+        batch_of: dict[bytes, NextBatch] = {}
+        for each in commit.members:
+            _join(each, batches, batch_of)
+        ends = self.local.now + config.SCRIPT_SWAPS_MAX * commit.allowed_ms
+        rest = []
+        for each in self.waiting:
+            alike = each.keys == commit.planner.keys and not each.must_lock and each.deadline > ends
+            if alike and _join(each, batches, batch_of):
+                commit.members.append(each)
+            else:
+                rest.append(each)
+        self._set_waiting(rest)
+
+    def claim(self, commit: BatchCommit, keys: Iterable[bytes]) -> bool:
+        """Give a batch its undeclared keys. False if its transactions have gone back into the queue."""
+        own = set(commit.claimed)
+        found = [key for key in keys if key not in own]
+        used = [key for key in found if key in self._claims or key in self.local.contention.keys]
+        if not used:
+            commit.claimed += found
+            self._claims.update(dict.fromkeys(found, commit))
+            return True
+        self._publisher.settle(commit.planner.batch, committed=False)
+        for each in commit.members:
+            each.keys = each.keys + used
+        self._set_waiting(sorted(commit.members + self.waiting, key=lambda each: each.deadline))
+        return False
+
+    # ---- outcomes --------------------------------------------------------------------------
+
+    def finish(self, commit: BatchCommit, result: Reply | Failed) -> None:
+        """Answer the transactions of a batch, or queue them again."""
+        members, commit.members = commit.members, []
+        if self._publisher.staged:
+            self._publisher.settle(commit.planner.batch, committed=is_committed(result))
+        if type(result) is tuple:
+            for each, packed in zip(members, result, strict=True):
+                assert type(packed) is bytes
+                each.answer(packed)
+            return
+        again = []
+        if is_committed(result) is False:
+            again = self._after_conflict(members, result)
+            if len(members) > 1 and not again:
+                again = _to_repeat(commit, members, result)
+            self._set_waiting(again + self.waiting)
+        for each in members:
+            if each in again:
+                continue
+            if isinstance(result, Failed):
+                each.answer(result)
+            else:
+                each.answer(HANDED_BACK if each.receipt and result else pack_reply(result))
+
+    def gives_way(self, commit: BatchCommit) -> bool:
+        """Whether an aborted batch had better go to another node than try again."""
+        return all(
+            not each.requeued and self.forwarding.leader_for(each) for each in commit.members
+        )
+
+    def _after_conflict(self, members: list[Pending], result: Reply | Failed) -> list[Pending]:
+        """Those that other nodes have kept from their keys. By now the nodes know of each other."""
+        if not isinstance(result, Failed) or not self.local.contention.keys:
+            return []
+        if result.error != Error.OVERLOADED and result.message not in CONTENDED:
+            return []
+        contended = self.local.contention.keys.keys()
+        if all(contended.isdisjoint(each.keys) for each in members):
+            return []
+        again = [each for each in members if not each.requeued and each.deadline > self.local.now]
+        for each in again:
+            each.requeued = True
+        return again
+
+    def on_tick(self, now: Millis) -> None:
+        """Refuse what has waited for too long, and let transactions pass a slow script."""
+        self.local.contention.expire(now)
+        while self.raced and next(iter(self.raced.values())) <= now:
+            del self.raced[next(iter(self.raced))]
+        if not self.waiting:
+            return
+        slow = self._lua_is_slow()
+        for each in self.waiting:
+            if (each.gives_up_at or each.deadline) <= now or (slow and not each.has_scripts):
+                self._dispatch()
+                break
+
+    @property
+    def busy(self) -> bool:
+        """Whether a client waits, or a key is locked."""
+        return bool(self._running or self.waiting)
+
+    @property
+    def wake_at(self) -> Millis:
+        """At once while a transaction waits."""
+        return AT_ONCE if self.waiting else NO_TIMER
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert not self.waiting or self._running or self._due, "a transaction waits for nothing"
+        assert self._running or not self._claims, "keys are claimed by no batch"
+
+
+def _join(pending: Pending, batches: list[NextBatch], batch_of: dict[bytes, NextBatch]) -> bool:
+    """Make one batch of a transaction and the batches with its keys. False if they do not fit together."""
+    touched = list(dict.fromkeys(filter(None, map(batch_of.get, pending.keys))))
+    weight, count, batch_max = pending.weight, 1, pending.batch_max
+    for batch in touched:
+        weight += batch.weight
+        count += len(batch.members)
+        batch_max = min(batch_max, batch.batch_max)
+        alike = batch.members[0].has_scripts == pending.has_scripts
+        if not alike or weight > config.BATCH_WEIGHT_MAX or count > batch_max:
+            return False
+    if not touched:
+        touched.append(NextBatch())
+        batches += touched
+    batch, joining = touched[0], [pending]
+    for other in touched[1:]:
+        joining[:0] = other.members
+        other.members = []
+    batch.members += joining
+    batch.weight = weight
+    batch.batch_max = batch_max
+    for each in joining:
+        batch_of.update(dict.fromkeys(each.keys, batch))
+    return True
+
+
+def _to_repeat(
+    commit: BatchCommit, members: list[Pending], result: Reply | Failed
+) -> list[Pending]:
+    """Those of a failed batch that may not have failed alone, in the order in which they run again."""
+    failed_keys = commit.planner.failed_keys
+    innocent = [each for each in members if failed_keys.isdisjoint(each.request.keys)]
+    if 0 < len(innocent) < len(members):
+        suspects = [each for each in members if each not in innocent]
+        for each in suspects:
+            each.batch_max = 1
+        return innocent + suspects
+    if not isinstance(result, Failed) or result.error in _OWN_FAULTS or (failed_keys and innocent):
+        for each in members:
+            each.batch_max = len(members) // 2
+        return members
+    return [each for each in members if each.timeout > 1.5 * commit.allowed_ms]
+
+
+def _raise(bug: Exception) -> None:
+    raise bug

@@ -1,0 +1,241 @@
+"""Transactions that share keys share batches, at one node, and nobody notices but by their speed."""
+
+from itertools import count
+
+import pytest
+
+from kvnode import config
+from kvnode.sim.judge.redis import NO_REPLY, ErrorReply
+from kvnode.sim.world.world import World
+from tests.harness.cases import later
+from tests.harness.sim.doors import Client, ask, started
+from tests.harness.sim.scripts import SimLua
+
+TAKE = b"""redis.call('lpush', KEYS[1], ARGV[1]) local id = redis.call('rpoplpush', KEYS[1], KEYS[2])
+redis.call('set', 'job:' .. id, 1) return redis.call('incr', 'sent')"""
+JOBS = {
+    "multi": lambda name: [
+        (b"MULTI",),
+        (b"SET", b"job:" + name, b"1"),
+        (b"LPUSH", b"queue", name),
+        (b"INCR", b"sent"),
+        (b"EXEC",),
+    ],
+    "script": lambda name: [(b"EVAL", TAKE, b"2", b"wait", b"queue", name)],
+    "undeclared": lambda name: [
+        (b"EVAL", b"redis.call('incr', 'a') return redis.call('incr', 'sent')", b"0")
+    ],
+    "plain": lambda name: [(b"INCR", b"sent")],
+}
+
+
+class Workers:
+    """Clients that send one job after the other. Each job is answered with the next serial number."""
+
+    def __init__(self, world, nodes, kinds):
+        self.world, self.serials, self.errors = world, [], []
+        self.done = [0] * len(kinds)
+        self.active, self.stopped, self.longest_ms = len(kinds), False, 0
+        self._names = count()
+        for number, kind in enumerate(kinds):
+            self._send(number, world.node(nodes[number % len(nodes)]).door.connect(), JOBS[kind])
+
+    def _send(self, number, wire, job):
+        commands, replies, sent = job(b"%d" % next(self._names)), [], self.world.now_ms
+
+        def answered(reply):
+            replies.append(reply)
+            if len(replies) < len(commands):
+                return
+            self.longest_ms = max(self.longest_ms, self.world.now_ms - sent)
+            self.done[number] += 1
+            if isinstance(reply, ErrorReply):
+                self.errors.append(reply)
+            else:
+                self.serials.append(reply[-1] if isinstance(reply, list) else reply)
+            if self.stopped or reply is NO_REPLY:
+                self.active -= 1
+            else:
+                self._send(number, wire, job)
+
+        wire.send(commands, answered)
+
+    def finish(self):
+        """Each job has been answered, and was done once."""
+        self.stopped = True
+        self.world.run_until(lambda: not self.active)
+        assert not self.errors
+        assert sorted(self.serials) == list(range(1, int(ask(self.world, "n2", "GET sent")) + 1))
+
+
+def counted(world, counter):
+    return sum(world.node(name).local.counters[counter] for name in world.names)
+
+
+def jobs_done(nodes, kinds):
+    world = started(nodes=nodes)
+    workers = Workers(world, world.names, kinds)
+    world.run(400)
+    before = len(workers.serials)
+    world.run(600)
+    done = len(workers.serials) - before
+    workers.finish()
+    assert min(workers.done) > 3, "one has starved"
+    return done
+
+
+@pytest.mark.parametrize("nodes", [3, 5])
+@pytest.mark.parametrize("kind", ["multi", "script", "undeclared"])
+def test_more_workers_do_more_work(nodes, kind):
+    assert jobs_done(nodes, [kind] * 15) > 3 * jobs_done(nodes, [kind])
+
+
+@pytest.mark.parametrize("nodes", [3, *later(5)])
+def test_sixty_four_workers_of_all_kinds_get_no_error(nodes):
+    assert jobs_done(nodes, [*JOBS] * 16)
+
+
+def forwarding(seed=1, kinds=("multi", "multi", "script", "plain")):
+    """Workers at two nodes, whose transactions go to the third."""
+    world = started(seed)
+    workers = Workers(world, ["n2", "n3"], kinds)
+    world.run_until(lambda: counted(world, "transactions_forwarded") > 12)
+    return world, workers
+
+
+@pytest.mark.parametrize("fault", ["crash", "pause", "stop", "partition"])
+@pytest.mark.parametrize("seed", [*range(4), *later(*range(4, 12))])
+def test_every_client_gets_its_reply_when_the_leader_fails(fault, seed):
+    world, workers = forwarding(seed)
+    world.run(seed * 3.7)
+    if fault == "partition":
+        world.partition(["n1"], ["n2", "n3"])
+    else:
+        getattr(world, fault)("n1")
+    world.run(900)
+    if fault == "pause":
+        world.resume("n1")
+    world.heal()
+    world.run(300)
+    workers.finish()
+    assert workers.longest_ms < 1_200
+
+
+def test_a_lost_answer_is_read_from_the_receipt(monkeypatch):
+    world, workers = forwarding()
+    monkeypatch.setattr("kvnode.core.transactions.forwarding.Forwarding._tell", lambda *_: None)
+    world.run(200)
+    workers.finish()
+    assert counted(world, "transactions_taken_back")
+
+
+def test_a_leader_does_not_commit_what_was_taken_back(monkeypatch):
+    world, workers = forwarding()
+    leader, delayed = world.node("n1").node._reception.transactions.queue, []
+    monkeypatch.setattr(leader.forwarding, "_add", delayed.append)
+    monkeypatch.setattr(leader.forwarding, "_tell", lambda *_: None)
+    world.run(900)
+    assert delayed
+    for pending in delayed:
+        leader.local.outbox.soon(leader.add, pending)
+    world.run(500)
+    workers.finish()
+
+
+def test_an_expired_receipt_is_not_taken_for_none(monkeypatch):
+    monkeypatch.setattr(config, "RECEIPT_MS", 200)
+    world, workers = forwarding(kinds=["multi"] * 2)
+    monkeypatch.setattr("kvnode.core.transactions.forwarding.Forwarding._tell", lambda *_: None)
+    world.run(200)
+    workers.stopped = True
+    world.run_until(lambda: not workers.active)
+    assert {error.text.split()[0] for error in workers.errors} == {"UNSURE"}
+    assert int(ask(world, "n2", "GET sent")) == sum(workers.done)
+
+
+def test_a_long_reply_and_a_message_come_from_the_asked_node(monkeypatch):
+    monkeypatch.setattr(config, "RECEIPT_BYTES_MAX", 100)
+    world, workers = forwarding()
+    subscriber, script = (
+        Client(world, "n3").subscribe(),
+        "EVAL \"redis.call('incrby', KEYS[1], 0) return %s\" 1 sent",
+    )
+    assert ask(world, "n2", script % "redis.call('pub' .. 'lish', 'c', 'm')") == 1
+    assert ask(world, "n2", script % "string.rep('x', 200)") == b"x" * 200
+    workers.finish()
+    assert subscriber.heard == [b"m"] and not world.node("n1").local.counters["messages_published"]
+
+
+def test_nothing_is_forwarded_in_a_mixed_cluster():
+    world = started()
+    for name in world.names:
+        world.node(name).local.protocol = 5
+    workers = Workers(world, world.names, ["multi"] * 3)
+    world.run(500)
+    workers.finish()
+    assert not counted(world, "transactions_forwarded")
+
+
+def test_forwarding_ends_with_the_contention():
+    world, workers = forwarding()
+    workers.finish()
+    Workers(world, ["n2"], ["multi"])
+    world.run_until(lambda: not world.node("n2").local.contention.keys, 5_000)
+
+
+def test_a_key_without_a_majority_fails_nobody_else():
+    world = started(nodes=5)
+    down = {name for name in world.owners("k0") if name != "n1"}
+    down = set(sorted(down)[:2])
+    keys = [f"k{n}" for n in range(99) if not down <= {*world.owners(f"k{n}")}]
+    world.crash(*sorted(down))
+    sent = [
+        Client(world, "n1").send(f"MSET {keys[1]} 1 {other} 1")
+        for other in [keys[0]] * 3 + ["k0"] + [keys[0]] * 3
+    ]
+    world.run_until(lambda: all(sent))
+    assert sent.pop(3)[0].text.startswith("CLUSTERDOWN") and sent == [[b"OK"]] * 6
+
+
+def test_a_transaction_waits_in_the_queue_for_a_limited_time(monkeypatch):
+    monkeypatch.setattr(config, "QUEUE_MS_MAX", 3_000)
+    world = World(1)
+    SimLua(world, takes=(50_000, 50_000))
+    world.run(500)
+    sent = [Client(world, "n1").send("EVAL \"return redis.call('incr', 'a')\" 1 a") for _ in "12"]
+    world.run(3_100)
+    assert [reply.text.split()[0] for replies in sent for reply in replies] == ["TRYAGAIN"]
+    world.run_until(lambda: all(sent))
+    assert ask(world, "n1", "GET a") == b"1"
+
+
+def test_a_slow_script_holds_up_no_transaction_without_lua():
+    world = World(1)
+    SimLua(world, takes=(9_000, 9_000))
+    world.run(500)
+    scripts = [
+        Client(world, "n1").send("EVAL \"return redis.call('incr', 'a')\" 2 a b") for _ in "12"
+    ]
+    world.run(10)
+    assert ask(world, "n1", "MULTI", "INCR a", "INCR b", "EXEC") == [1, 1] and not any(scripts)
+    world.run_until(lambda: all(scripts))
+    assert sorted(scripts) == [[2], [3]]
+
+
+@pytest.mark.parametrize(
+    ("line", "reply"),
+    [
+        ("EVAL \"return redis.call('get', 'a')\" 2 a b", b"new"),
+        ("RENAME c d", b"OK"),
+        ("MSETNX a 1 c 1", 0),
+        ("EVAL \"return redis.call('append', 'b', redis.call('get', 'a'))\" 1 b", 3),
+    ],
+)
+def test_no_reply_rests_on_a_stale_copy(line, reply):
+    world = started()
+    world.crash("n3")
+    ask(world, "n1", "SET a new", "SET c 1")
+    world.restart("n3")
+    world.run_until(lambda: world.voting)
+    assert b"a" not in world.disk("n3").kept_registers
+    assert ask(world, "n3", line) == reply
