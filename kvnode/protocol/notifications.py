@@ -197,6 +197,10 @@ class CountSubscribers(DoorRequest, frozen=True):
     topics: tuple[Topic, ...]
 
 
+READ_KEYS, POP_FIRST = 1, 2
+"""Answers to `AwaitKeys`. The second adds that the first key probably has elements."""
+
+
 class AwaitKeys(DoorRequest, frozen=True):
     """The first one of a blocking pop joins the queues of its keys, and is answered at once. Each
     further one waits. The answer is 1 if the keys are to be read, and 0 once the time is over.

@@ -12,7 +12,16 @@ from kvnode.core.notifications.leases import Leases
 from kvnode.core.notifications.replies import refuse, to_door
 from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.local import Local
-from kvnode.protocol.notifications import AwaitKeys, DoorReply, EndWait, Topic, TopicKind
+from kvnode.core.values.consensus import DELETED, VALUED
+from kvnode.protocol.notifications import (
+    POP_FIRST,
+    READ_KEYS,
+    AwaitKeys,
+    DoorReply,
+    EndWait,
+    Topic,
+    TopicKind,
+)
 from kvnode.protocol.types import Address, Millis
 
 
@@ -78,12 +87,17 @@ class PopWaiters:
         for topic in topics:
             self._queues.setdefault(topic.name, {}).setdefault(waiter.value_type, {})[waiter] = None
             self._leases.add(topic)
-        return self._wake(waiter)
+        return self._wake(waiter, POP_FIRST if self._has_value(topics[0].name) else READ_KEYS)
 
-    def _wake(self, waiter: PopWaiter) -> None:
+    def _has_value(self, key: bytes) -> bool:
+        """A guess from this node's copy."""
+        (register,) = self._local.outbox.registers_of((key,))
+        return register is not None and register >= VALUED and not register[0] & DELETED
+
+    def _wake(self, waiter: PopWaiter, advice: int = READ_KEYS) -> None:
         waiter.notified = waiter.rid is None
         if waiter.rid is not None:
-            to_door(self._local, waiter.client, DoorReply(waiter.rid, 1))
+            to_door(self._local, waiter.client, DoorReply(waiter.rid, advice))
             waiter.rid = None
 
     def on_end_wait(self, client: Address, request: EndWait) -> None:

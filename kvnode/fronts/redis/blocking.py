@@ -25,7 +25,7 @@ from kvnode.fronts.redis.functions import combining
 from kvnode.fronts.redis.functions.numbers import real
 from kvnode.fronts.redis.keyed import request_of
 from kvnode.fronts.redis.table import SPECS
-from kvnode.protocol.notifications import AwaitKeys, EndWait
+from kvnode.protocol.notifications import POP_FIRST, READ_KEYS, AwaitKeys, EndWait
 from kvnode.protocol.redis.databases import key_problem, stored_key
 from kvnode.protocol.transactions import CONTENDED
 
@@ -147,10 +147,16 @@ class BlockingPop:
         return Then(AwaitKeys(self._stored, self._pop.length, self._pop.timeout_ms), self._read)
 
     def _read(self, woken: Reply) -> Request:
-        if woken != 1:
+        if woken == POP_FIRST and not self._listener.ended:
+            pop = self._pop.take(self._pop.keys[0])
+            return Then(in_database(pop, self._db), self._after_guess)
+        if woken not in (READ_KEYS, POP_FIRST):
             self._listener.blocked = False
             return Known(woken if isinstance(woken, Problem) else NO_ARRAY)
         return self._read_before(len(self._stored))
+
+    def _after_guess(self, reply: Reply) -> Request:
+        return self._read(READ_KEYS) if reply is None else self._popped(reply)
 
     def _read_before(self, place: int) -> Request:
         """Read the keys before this one, each by itself: a read at one moment may take locks."""

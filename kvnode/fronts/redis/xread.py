@@ -16,7 +16,7 @@ from kvnode.fronts.common.connection import Listener
 from kvnode.fronts.common.databases import in_database
 from kvnode.fronts.redis.blocking import awaited_keys
 from kvnode.fronts.redis.functions.streams import READ_AFTER
-from kvnode.protocol.notifications import AwaitKeys, EndWait
+from kvnode.protocol.notifications import POP_FIRST, READ_KEYS, AwaitKeys, EndWait
 
 UNBALANCED = Problem(
     "ERR Unbalanced 'xread' list of streams: for each stream key an ID or '$' must be specified."
@@ -102,7 +102,7 @@ class BlockingRead:
         return Then(self._wait, self._woken)
 
     def _woken(self, woken: Reply) -> Request:
-        if woken != 1:
+        if woken not in (READ_KEYS, POP_FIRST):
             self._listener.blocked = False
             return Known(woken if isinstance(woken, Problem) else NO_ARRAY)
         # Each by itself: a read at one moment may take locks, and so wake the other readers.

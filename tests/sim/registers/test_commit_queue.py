@@ -239,3 +239,12 @@ def test_no_reply_rests_on_a_stale_copy(line, reply):
     world.run_until(lambda: world.voting)
     assert b"a" not in world.disk("n3").kept_registers
     assert ask(world, "n3", line) == reply
+
+
+def test_a_blocking_pop_of_a_list_with_elements_reads_nothing_first():
+    world = started()
+    ask(world, "n1", "RPUSH queue a", "SET text a")
+    world.run(50)
+    assert ask(world, "n1", "BRPOP queue other 1") == [b"queue", b"a"]
+    assert not counted(world, "glanced")
+    assert ask(world, "n1", "BRPOP text queue 0.001").text.startswith("WRONGTYPE")
