@@ -29,6 +29,8 @@ ENTRIES = {
     "pipelines": Entry("bench.pipelines", "requests", "Command order in a pipeline, and a hot counter"),
     "dynamodb": Entry(f"bench.dynamodb {EMULATORS}", "requests", "The DynamoDB API", make="bench-dynamodb"),
     "celery": Entry("bench.celery_jobs", "requests", "Celery compared with Redis", make="bench-celery"),
+    "applications": Entry("bench.applications", "requests", "Queues, scripts and transactions",
+                          make="bench-applications FOR=CHECKOUT"),
     "steady": Entry("bench.steady", "requests", "Latency under a steady load"),
     "overhead": Entry("bench.overhead", "requests", "Cost of encryption and metrics"),
 
