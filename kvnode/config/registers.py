@@ -113,7 +113,7 @@ QUEUE_MS_MAX = 10_000
 SLOW_SCRIPT_MS = 50
 """Once the Lua process has taken so long, transactions without scripts no longer wait for those with."""
 
-LARGE_PLAN_KEYS = 64
+LARGE_PLAN_KEYS = 32
 """An evaluation with more keys and pages may have taken long. Its requests leave in the next turn, which
 knows the time."""
 

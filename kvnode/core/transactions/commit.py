@@ -14,7 +14,6 @@ See docs/internals/commit-queue.md.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from operator import attrgetter
 from typing import Protocol, TypeAlias, TypeGuard
 
 from msgspec.structs import replace
@@ -46,7 +45,6 @@ ReadList: TypeAlias = Callable[[list[bytes], Callable[[list[bytes] | None], obje
 Progress: TypeAlias = "BatchPlan | Reply | Failed"
 """A plan that is not validated yet; or the end: the packed replies, a problem, null for a WATCH, a failure."""
 
-_must_lock = attrgetter("must_lock")
 _SWAPPED = pack_reply(1)
 
 
@@ -85,7 +83,14 @@ class BatchCommit:
         self.planner = Planner(local, host.tasks, host.evaluator, members)
         self.claimed: list[bytes] = []
         self.began = now = local.now
-        self.allowed_ms = min([min(each.timeout, each.deadline - now) for each in members])
+        self.allowed_ms: Millis = config.FOREVER_MS
+        self._must_lock = False
+        self.has_forwarded = False
+        for each in members:
+            self.allowed_ms = min(self.allowed_ms, each.timeout, each.deadline - now)
+            self._must_lock |= each.must_lock
+            self.has_forwarded |= each.receipt is not None
+            self.claimed += each.keys
         self._extra_keys = 0
         self._declared = len(self.planner.keys) + len(self.planner.overwritten)
         self._rank = new_rank(local)
@@ -100,8 +105,7 @@ class BatchCommit:
 
     def run(self) -> Coroutine[None]:
         """Carry the batch out. It ends when its keys are free again."""
-        host, planner = self._host, self.planner
-        must_lock = any(map(_must_lock, self.members))
+        host, planner, must_lock = self._host, self.planner, self._must_lock
         result: Progress
         if self._declared == 1 and not must_lock:
             result = yield from self._with_swap(planner.keys[0])
@@ -156,10 +160,10 @@ class BatchCommit:
             plan = yield from planner.plan({}, self.allowed_ms)
             if promised and not (type(plan) is BatchPlan and plan.changes):
                 yield [self._put(key, b"EXISTS", ())]  # other nodes wait for an Accept
-            if _uses_one_key(plan) and not plan.changes:
+            if type(plan) is BatchPlan and not plan.changes and _uses_one_key(plan):
                 host.raced.pop(key, None)
                 plan = yield from self._after_reading(key, plan)
-            if not _uses_one_key(plan) or self._needs_receipts(plan):
+            if not _uses_one_key(plan) or (self.has_forwarded and self._needs_receipts(plan)):
                 return plan
             if not plan.changes:
                 return plan.replies

@@ -124,7 +124,8 @@ class Transactions:
 
     def _timeout(self, ask: Transact) -> int:
         longest = config.BALLOT_LIFE_MS + len(ask.steps or ask.gets)  # many keys take many ballots
-        return min(ask.timeout_ms or self._local.settings.deadline_ms, longest)
+        timeout = ask.timeout_ms or self._local.settings.deadline_ms
+        return timeout if timeout < longest else longest
 
     def _pending(
         self, client: Address, ask: Transact, keys: list[bytes], answer: OnOutcome
@@ -137,8 +138,10 @@ class Transactions:
             pending.may_forward = False
             if ask.steps and ask.steps[0].function in self._local.functions.impatient:
                 pending.gives_up_at = now + config.INTENT_WAIT_MS
-        elif isinstance(client, str) or client.startswith(DOOR_PREFIX):
-            pending.deadline = now + max(timeout, config.QUEUE_MS_MAX)
+        elif timeout < config.QUEUE_MS_MAX and (
+            isinstance(client, str) or client.startswith(DOOR_PREFIX)
+        ):
+            pending.deadline = now + config.QUEUE_MS_MAX
         return pending
 
     def _commit(self, client: Address, ask: Transact, keys: list[bytes]) -> None:

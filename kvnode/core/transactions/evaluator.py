@@ -98,7 +98,8 @@ class Evaluator:
         local = self._local
         if self._publisher.staged:
             self._publisher.settle(batch, committed=False)
-        batch.publishing_steps = frozenset()
+        if batch.publishing_steps:
+            batch.publishing_steps = frozenset()
         job = self._job(batch, contents, wall)
         while True:
             result: Outcome

@@ -111,11 +111,12 @@ class Planner:
             wall = moment_of(reads.values(), wall or local.cluster_wall)
             if wall is None:
                 return EXPIRING if certain else BatchPlan(reads)
+            contents = reads | self.overwritten if self.overwritten else reads
             began = self.evaluating_since = local.now
-            evaluated = yield from self._evaluator.evaluate(batch, reads | self.overwritten, wall)
+            evaluated = yield from self._evaluator.evaluate(batch, contents, wall)
             self.evaluating_since = 0
             written = len(evaluated[1]) if type(evaluated) is tuple else 0
-            if max(len(reads), written) + batch.pages_read > config.LARGE_PLAN_KEYS:
+            if len(reads) + written + batch.pages_read > config.LARGE_PLAN_KEYS:
                 yield self._tasks.sleep(0)
             self.computed_ms += local.now - began
             if evaluated is STALE_HEAD:

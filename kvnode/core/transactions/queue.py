@@ -101,9 +101,8 @@ class CommitQueue:
     def _begin(self, members: list[Pending]) -> None:
         commit = BatchCommit(self, members)
         self._running[commit] = None
-        for each in members:
-            commit.claimed += each.keys
-        self._claims.update(dict.fromkeys(commit.claimed, commit))
+        for key in commit.claimed:
+            self._claims[key] = commit
         self.tasks.start(self._run(commit))
 
     def _run(self, commit: BatchCommit) -> Coroutine[None]:
@@ -176,6 +175,7 @@ class CommitQueue:
             alike = each.keys == commit.planner.keys and not each.must_lock and each.deadline > ends
             if alike and _join(each, batches, batch_of):
                 commit.members.append(each)
+                commit.has_forwarded |= each.receipt is not None
             else:
                 rest.append(each)
         self._set_waiting(rest)
@@ -203,9 +203,8 @@ class CommitQueue:
         if self._publisher.staged:
             self._publisher.settle(commit.planner.batch, committed=is_committed(result))
         if type(result) is tuple:
-            for each, packed in zip(members, result, strict=True):
-                assert type(packed) is bytes
-                each.answer(packed)
+            for place, each in enumerate(members):
+                each.answer(result[place])  # type: ignore[arg-type]
             return
         again = []
         if is_committed(result) is False:
@@ -272,7 +271,10 @@ class CommitQueue:
 
 def _join(pending: Pending, batches: list[NextBatch], batch_of: dict[bytes, NextBatch]) -> bool:
     """Make one batch of a transaction and the batches with its keys. False if they do not fit together."""
-    touched = list(dict.fromkeys(filter(None, map(batch_of.get, pending.keys))))
+    touched: list[NextBatch] = []
+    for key in pending.keys:
+        if key in batch_of and batch_of[key] not in touched:
+            touched.append(batch_of[key])
     weight, count, batch_max = pending.weight, 1, pending.batch_max
     for batch in touched:
         weight += batch.weight
@@ -292,7 +294,8 @@ def _join(pending: Pending, batches: list[NextBatch], batch_of: dict[bytes, Next
     batch.weight = weight
     batch.batch_max = batch_max
     for each in joining:
-        batch_of.update(dict.fromkeys(each.keys, batch))
+        for key in each.keys:
+            batch_of[key] = batch
     return True
 
 

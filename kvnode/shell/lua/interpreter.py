@@ -213,7 +213,9 @@ class Interpreter:
                     reply, changes = self._script(step, held, job, number)
                 else:
                     reply, changes = paging.step(KeyStep(*step), held)
-                paging.replies.count_writes(changes, changed)
+                    paging.replies.count_writes(
+                        changes, changed
+                    )  # a script has its own limit of memory
                 paging.replies.add(reply)
                 held = held | changes
                 changed |= changes
