@@ -189,6 +189,8 @@ def test_a_key_without_a_majority_fails_nobody_else():
     down = set(sorted(down)[:2])
     keys = [f"k{n}" for n in range(99) if not down <= {*world.owners(f"k{n}")}]
     world.crash(*sorted(down))
+    Client(world, "n1").send(f"MSET {keys[1]} 0 {keys[0]} 0")
+    world.run(4)  # the others queue behind this one
     sent = [
         Client(world, "n1").send(f"MSET {keys[1]} 1 {other} 1")
         for other in [keys[0]] * 3 + ["k0"] + [keys[0]] * 3

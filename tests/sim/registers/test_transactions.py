@@ -17,6 +17,7 @@ from kvnode.sim.judge.redis import ErrorReply
 from kvnode.sim.world.world import World
 from tests.harness.sim.dialogue import ask, send
 from tests.harness.sim.guarding import world_of
+from tests.harness.sim.scripts import SimLua
 
 
 def intents(world, *keys):
@@ -310,3 +311,11 @@ def contents_on(world, name):
         k: decode_register(kept).value for k, kept in world.disk(name).kept_registers.items()
     }
     return {key: content_in_record(record) for key, record in registers.items()}
+
+
+def test_a_wrong_guess_may_hide_the_smallest_key():
+    world = with_stale_copy()
+    SimLua(world)
+    script = "return(redis.call('incr',redis.call('incr',KEYS[1])>(1)and('a')or('c')))"
+    assert ask(world, "n1", f"EVAL {script} 1 b") == [1]
+    assert ask(world, "n2", "MGET a b c") == [[b"1", b"6", None]]
