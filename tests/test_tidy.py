@@ -11,6 +11,7 @@ from __future__ import annotations
 import ast
 import re
 import subprocess
+from collections import Counter
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -281,3 +282,16 @@ def test_nothing_committed_knows_the_machine_it_was_written_on() -> None:
             f"{path}:{n}" for n, line in enumerate(text.splitlines(), 1) if MACHINE.search(line)
         ]
     assert not wrong, f"these name a path of one machine: {wrong}"
+
+
+def test_no_limit_hides_another_one() -> None:
+    """`kvnode.config` takes the names of all its files."""
+    names = Counter(
+        name.id
+        for path in (ROOT / "kvnode" / "config").glob("*.py")
+        for statement in ast.parse(path.read_text()).body
+        if isinstance(statement, ast.Assign)
+        for name in ast.walk(statement.targets[0])
+        if isinstance(name, ast.Name) and name.id.isupper()
+    )
+    assert not [name for name, count in names.items() if count > 1]

@@ -14,6 +14,10 @@ CACHE_GRACE_MS = 10_000
 CACHE_EVICT_SHARE, CACHE_REFUSE_SHARE = 0.9, 1.2
 """Above the first share a node evicts. Above the second it refuses writes that add data."""
 
+CACHE_SHRINK_SHARE = 2
+"""So far above its budget, that has been lowered. Then evictions take their time from the budget for
+background work. Others must keep up with the writes."""
+
 CACHE_VALUES_SHARE_MIN = 0.25
 """Values keep this share however many tombstones there are. Evicting a small value frees next to
 nothing until its tombstone is reaped."""

@@ -15,6 +15,9 @@ FRONT_TIMEOUT_MS = 2_000
 """How long a node works on a command. After that its client is told that the outcome is unknown, or
 that too few owners answered."""
 
+BYTES_PER_MS = 20_000
+"""A transaction gets a millisecond more for so many bytes that its values could have."""
+
 UNSENT_BYTES_MAX = 1024 * 1024
 """Replies that a client may leave unread. Beyond them its further commands are kept as bytes, and are
 carried out only while those are more than the replies."""

@@ -127,11 +127,14 @@ LEADER_SILENT_MS, RECOVERY_MS = 500, 1_000
 """How long a leader may say nothing of one before it is taken back; and how long after its
 deadline that is given up."""
 
-RECEIPT_MS, RECEIPT_BYTES_MAX = 10_000, 64 * 1024
+FORWARDED_REPLY_MS, FORWARDED_REPLY_BYTES_MAX = 10_000, 64 * 1024
 """How long the reply of a forwarded transaction is kept, and its size. A larger one is handed back."""
 
 TRANSACTION_TRIES = 16
 """How often a transaction begins, if others keep aborting it. Then it is refused."""
+
+RELEASE_TRIES = 4
+"""How often a coordinator that stands still sends the releases of a transaction."""
 
 SNAPSHOT_READS = 3
 """How often a transaction that only reads looks for two equal readings. Then it locks its keys."""

@@ -42,8 +42,8 @@ TOO_LARGE_TRANSACTION = "the transaction has"
 
 SCRIPT = b"EVAL"
 """The function of a step that is a Lua script (`fronts/redis/scripts`). Without keys, its key is empty."""
-READS_ONLY = b"ro"
-"""How the second argument of a script begins that may not write."""
+READS_ONLY, COMPILES = b"ro", b"load"
+"""How the second argument of a script begins that may not write, and of one that is not run."""
 
 
 class KeyStep(Struct, frozen=True, array_like=True, gc=False):

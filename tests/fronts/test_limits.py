@@ -86,6 +86,7 @@ def test_the_limits_of_lua_fail_a_script_and_its_transaction(client):
         deep + "return cjson.encode(t)",
         "cjson.decode(string.rep('[', 150) .. string.rep(']', 150))",
         "cmsgpack.unpack(string.rep(string.char(145), 150) .. 'a')",
+        "redis.acl_check_cmd('get', 'k')",
         "redis.set_repl(redis.REPL_NONE)",
         "return #string.rep(string.rep('x', 1e4), 1e4)",
     ):
@@ -154,6 +155,20 @@ def test_the_writes_behind_a_refused_read_are_refused(client, monkeypatch, key, 
     assert (count, exists) == (1, 1)
     assert all("could not read the key" in error_in(reply) for reply in (*refused, executed))
     assert client.ask(f"DEL {key}") == 1
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["LRANGE long 0 -1", "COPY other long REPLACE", "DEL other"],
+        ["EVAL \"return redis.call('lrange', 'other', 0, -1)\" 0", "DEL other"],
+        ["LRANGE other 0 -1", "EVAL \"return redis.call('del', 'other')\" 0"],
+    ],
+)
+def test_so_are_those_behind_a_barred_copy_and_scripts_without_keys(client, monkeypatch, lines):
+    monkeypatch.setattr("kvnode.sim.world.door.CUT_EACH", 1 << 60)
+    assert "could not read the key" in error_in(client.ask(*lines))
+    assert client.ask("LLEN other") == 300
 
 
 def test_a_refused_write_bars_nothing(client):

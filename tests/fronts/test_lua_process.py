@@ -108,7 +108,7 @@ def test_the_process_can_open_nothing_and_comes_back_after_a_kill(lua, monkeypat
 
 def test_without_lupa_the_error_says_what_to_install(lua, monkeypatch) -> None:
     monkeypatch.setattr(process, "find_spec", lambda _: None)
-    assert results(lua, job(1, INCR)) == [([refused_read(NO_LUPA)], {})]
+    assert results(lua, job(1, INCR)) == [([Problem(NO_LUPA)], {})]
 
 
 def test_a_process_that_cannot_start_is_an_error_and_no_loop(lua, monkeypatch) -> None:

@@ -14,6 +14,7 @@ from kvnode import config
 from kvnode.core.caches.usage import CacheUsage
 from kvnode.core.functions import pack_step
 from kvnode.core.functions.packing import unpack_reply
+from kvnode.core.state.budget import Background
 from kvnode.core.state.caches import span_of_database
 from kvnode.core.state.local import Local
 from kvnode.core.state.spans import read_span
@@ -81,11 +82,17 @@ class Evictor:
         if local.standing.refusal or (candidates and not local.caches.are_current()):
             return
         self._due = {key: self._due.get(key) or now + self._wait_ms(key) for key in candidates}
+        shrinking = {
+            db
+            for db in budgets
+            if self.usage[db].value_bytes > config.CACHE_SHRINK_SHARE * budgets[db]
+        }
+        resting = shrinking if shrinking and not local.budget.admits(Background.CLEANUP) else ()
         room = config.BACKGROUND_BYTES_MAX - sum(self._evicting.values())
         for key, due in self._due.items():
             if len(self._evicting) == config.EVICTIONS_AT_ONCE or room <= 0:
                 break
-            if due <= now and key not in self._evicting:
+            if due <= now and key not in self._evicting and split_key(key)[0] not in resting:
                 room -= self.usage[split_key(key)[0]].values[key]
                 self._tasks.start(self._evict(key), of_transaction=False)
 

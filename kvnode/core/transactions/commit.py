@@ -19,7 +19,7 @@ from typing import Protocol, TypeAlias, TypeGuard
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.functions import GONE, Content, Problem, Reply
+from kvnode.core.functions import GONE, Content, Reply
 from kvnode.core.functions.evaluation import swapping
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.state.local import Local
@@ -37,7 +37,7 @@ from kvnode.core.transactions.pending import HANDED_BACK, Pending
 from kvnode.core.transactions.plan import BatchPlan, Planner, content_in_record
 from kvnode.core.transactions.receipts import is_used, receipt_with
 from kvnode.protocol.messages import Error, Failed, Put, Written
-from kvnode.protocol.transactions import SWAP, transaction_problem
+from kvnode.protocol.transactions import SWAP
 from kvnode.protocol.types import DEFAULT, STRONG, Millis
 
 ReadList: TypeAlias = Callable[[list[bytes], Callable[[list[bytes] | None], object]], bool]
@@ -133,7 +133,7 @@ class BatchCommit:
             if (
                 plan.changes
                 or self.planner.batch.publishing_steps
-                or len(reply) > config.RECEIPT_BYTES_MAX
+                or len(reply) > config.FORWARDED_REPLY_BYTES_MAX
             ):
                 return True
         return False
@@ -182,9 +182,7 @@ class BatchCommit:
         self.began = self._local.now
         return plan
 
-    def _after_reading(
-        self, key: bytes, plan: BatchPlan
-    ) -> Coroutine[BatchPlan | Problem | Failed]:
+    def _after_reading(self, key: bytes, plan: BatchPlan) -> Coroutine[BatchPlan | Failed]:
         """A plan for what a strong read finds in its one key."""
         if self.planner.was_fetched(key, plan.reads[key]):
             return plan
@@ -244,8 +242,6 @@ class BatchCommit:
             wanted = self._wanted(plan)
             if min(wanted, default=attempt.first) < attempt.first:
                 return plan
-            if problem := transaction_problem(list(wanted), 0):
-                return Failed(0, 0, Error.INVALID, problem)
             size = sum([len(content.value or b"") for content in plan.changes.values()])
             pages = len(wanted) - self._declared + size // config.PAGE_BYTES_MAX
             self._extra_keys = max(self._extra_keys, pages)
@@ -274,7 +270,7 @@ class BatchCommit:
         wanted: dict[bytes, Content | None] = {**dict.fromkeys(plan.reads), **plan.changes}
         if plan.changes:
             for each, reply in zip(self.members, plan.replies, strict=True):
-                if each.receipt is not None and len(reply) <= config.RECEIPT_BYTES_MAX:
+                if each.receipt is not None and len(reply) <= config.FORWARDED_REPLY_BYTES_MAX:
                     wanted[each.receipt.key] = receipt_with(each.receipt, reply)
         return wanted
 
@@ -289,7 +285,7 @@ class BatchCommit:
             taken_back = found is not None and is_used(each.receipt, found)
             late = self._local.now >= each.deadline
             publishes = not self.planner.batch.publishing_steps.isdisjoint(steps)
-            if taken_back or late or publishes or len(reply) > config.RECEIPT_BYTES_MAX:
+            if taken_back or late or publishes or len(reply) > config.FORWARDED_REPLY_BYTES_MAX:
                 unfit.append(each)
         for each in unfit:
             self.members.remove(each)

@@ -177,6 +177,7 @@ class Transactions:
                 else self._send(client, ask, result)
             )
 
+        self._local.counters["commands_queued"] += 1
         self.queue.add(self._pending(client, ask, [put.key], answer))
         return True
 

@@ -131,6 +131,12 @@ class Evaluator:
         after = time_of(result.latest) if result.latest else 0
         return tuple(result.replies), changes, after
 
+    def refuse_after_all(self, batch: Batch, problem: Problem) -> Evaluated:
+        """`refusal_of` a batch that was evaluated, and so may have staged messages."""
+        self._publisher.settle(batch, committed=False)
+        batch.publishing_steps = frozenset()
+        return refusal_of(batch, problem)
+
     def _job(
         self, batch: Batch, contents: Mapping[bytes, Content], wall: WallMillis | None
     ) -> ScriptJob:

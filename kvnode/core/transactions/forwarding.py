@@ -199,7 +199,7 @@ class Forwarding:
         local = self._local
         if forwarded.receipt in self._received:
             return local.ignore("forward_transaction")
-        self._received[forwarded.receipt] = local.now + config.RECEIPT_MS
+        self._received[forwarded.receipt] = local.now + config.FORWARDED_REPLY_MS
         steps = tuple([KeyStep(*step) for step in forwarded.steps])
         request = Transact(forwarded.rid, steps, 0, forwarded.watched)
         keys = list(dict.fromkeys([*request.keys, *forwarded.contended]))

@@ -92,9 +92,25 @@ class IntentWrites:
 
     def release(self, others: Iterable[bytes]) -> Steps[None]:
         """Free all keys of a committed transaction. What fails is left to whoever meets it."""
-        answers = yield [self.put(key, RELEASE) for key in others]
-        if all(type(answer) is Written for answer in answers):
-            yield [self.put(self.intent.first, RELEASE)]
+        if (yield from self._release_all(list(others))):
+            yield from self._release_all([self.intent.first])
+
+    def _release_all(self, keys: list[bytes]) -> Steps[bool]:
+        """Ends with whether all are free. Those that a long turn of this node has failed are tried again."""
+        for _ in range(config.RELEASE_TRIES):
+            began = self._local.now
+            answers = yield [self.put(key, RELEASE) for key in keys]
+            keys = [
+                key
+                for key, answer in zip(keys, answers, strict=True)
+                if type(answer) is not Written
+            ]
+            if (
+                not keys
+                or self._local.now - began < config.FRONT_TIMEOUT_MS + config.INTENT_WAIT_MS
+            ):
+                break
+        return not keys
 
 
 def reply_of(answer: Outcome) -> Reply | Failed:

@@ -35,6 +35,8 @@ class Pending(Struct, eq=False):
     must_lock: bool = False
     """Whether nothing but locks may validate it."""
     may_forward: bool = True
+    number: int = 0
+    """Its place in the order of arrival."""
     requeued: bool = False
     """Whether it was queued again after a conflict with another node. That happens once."""
     gives_up_at: Millis = 0

@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.functions import GONE, Content
-from kvnode.core.functions.content import Changes, Problem
+from kvnode.core.functions.content import Changes, Problem, refused_read
 from kvnode.core.functions.paged.reader import DAMAGED
 from kvnode.core.functions.stored import content_of, newest_of
 from kvnode.core.state.local import Local
@@ -23,7 +23,7 @@ from kvnode.core.transactions.locking import EXPIRING
 from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.pending import Pending
 from kvnode.core.transactions.sizes import values_problem
-from kvnode.protocol.messages import Error, Failed, Get, Got
+from kvnode.protocol.messages import Failed, Get, Got
 from kvnode.protocol.redis.kinds import PAGE
 from kvnode.protocol.redis.pages import digest_of_page
 from kvnode.protocol.transactions import transaction_problem
@@ -86,7 +86,7 @@ class Planner:
 
     def plan(
         self, known: Mapping[bytes, Content], timeout: Millis, *, locked: bool = False
-    ) -> Coroutine[BatchPlan | Problem | Failed]:
+    ) -> Coroutine[BatchPlan | Failed]:
         """Evaluate on these contents, and on guesses for the other keys.
 
         locked: whether the batch holds them. Then it reads no other key, which could end in a deadlock.
@@ -124,19 +124,22 @@ class Planner:
                     return BatchPlan(reads)
                 # If this is committed, the head was locked all the time, and so the page is lost.
                 evaluated = refusal_of(batch, DAMAGED)
-            if isinstance(evaluated, tuple):
-                return BatchPlan(reads, wall, *evaluated)
-            if not isinstance(evaluated, MoreKeys):
-                return evaluated
-            wanted = evaluated.keys
-            self.keys = [*self.keys, *wanted]
-            if problem := self._too_many():
-                return problem
-
-    def _too_many(self) -> Problem | Failed | None:
-        if problem := transaction_problem(self.keys, 0):
-            return Failed(0, 0, Error.INVALID, problem)
-        return values_problem(self._local, self._members[0].request, self.keys)
+            elif type(evaluated) is MoreKeys:
+                wanted = evaluated.keys
+                keys = [*self.keys, *wanted]
+                problem = _too_many(keys) or values_problem(local, self._members[0].request, keys)
+                if problem is None:
+                    self.keys = keys
+                    continue
+                evaluated = refusal_of(batch, problem)
+            elif (
+                written > 1
+                and type(evaluated) is tuple
+                and (problem := _too_many(list(reads | evaluated[1])))
+            ):
+                evaluated = self._evaluator.refuse_after_all(batch, problem)
+            assert not isinstance(evaluated, MoreKeys)
+            return BatchPlan(reads, wall, *evaluated) if isinstance(evaluated, tuple) else evaluated
 
     def _guess(
         self, keys: Iterable[bytes], known: Mapping[bytes, Content], reads: Changes
@@ -177,6 +180,11 @@ class Planner:
         for content in contents:
             if content.kind == PAGE and content.value:
                 self.batch.pages[digest_of_page(content.value)] = content.value
+
+
+def _too_many(keys: list[bytes]) -> Problem | None:
+    problem = transaction_problem(keys, 0)
+    return refused_read(f"ERR {problem}") if problem else None
 
 
 def content_in_record(record: bytes) -> Content:

@@ -13,6 +13,7 @@ See docs/internals/commit-queue.md "Batches".
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import count
 
 from msgspec import Struct
 
@@ -67,12 +68,14 @@ class CommitQueue:
         """The oldest first. Invariant: while there are any, a batch runs or `_due`."""
         self.awaited: set[bytes] = set()
         """Their keys."""
+        self._numbers = count(1)
         self._due = False
         """Whether the next turn looks who can begin."""
 
     def add(self, pending: Pending) -> None:
         """Carry out a transaction when its turn has come."""
         local = self.local
+        pending.number = pending.number or next(self._numbers)
         if pending.request.watched:
             pending.must_lock = True
             pending.batch_max = 1
@@ -184,7 +187,11 @@ class CommitQueue:
         """Give a batch its undeclared keys. False if its transactions have gone back into the queue."""
         own = set(commit.claimed)
         found = [key for key in keys if key not in own]
-        used = [key for key in found if key in self._claims or key in self.local.contention.keys]
+        used = [
+            key
+            for key in found
+            if key in self._claims or key in self.awaited or key in self.local.contention.keys
+        ]
         if not used:
             commit.claimed += found
             self._claims.update(dict.fromkeys(found, commit))
@@ -192,7 +199,7 @@ class CommitQueue:
         self._publisher.settle(commit.planner.batch, committed=False)
         for each in commit.members:
             each.keys = each.keys + used
-        self._set_waiting(sorted(commit.members + self.waiting, key=lambda each: each.deadline))
+        self._set_waiting(sorted(commit.members + self.waiting, key=lambda each: each.number))
         return False
 
     # ---- outcomes --------------------------------------------------------------------------
@@ -275,13 +282,13 @@ def _join(pending: Pending, batches: list[NextBatch], batch_of: dict[bytes, Next
     for key in pending.keys:
         if key in batch_of and batch_of[key] not in touched:
             touched.append(batch_of[key])
-    weight, count, batch_max = pending.weight, 1, pending.batch_max
+    weight, size, batch_max = pending.weight, 1, pending.batch_max
     for batch in touched:
         weight += batch.weight
-        count += len(batch.members)
+        size += len(batch.members)
         batch_max = min(batch_max, batch.batch_max)
         alike = batch.members[0].has_scripts == pending.has_scripts
-        if not alike or weight > config.BATCH_WEIGHT_MAX or count > batch_max:
+        if not alike or weight > config.BATCH_WEIGHT_MAX or size > batch_max:
             return False
     if not touched:
         touched.append(NextBatch())

@@ -49,7 +49,7 @@ class ReceiptNames:
         """A receipt with the same owners as this key."""
         local = self._local
         partition = local.routes.partition(beside)
-        expires_at = local.cluster_wall + config.RECEIPT_MS
+        expires_at = local.cluster_wall + config.FORWARDED_REPLY_MS
         if free := self._free.get(partition):
             last = free.pop()
             return ReceiptName(last.key, max(expires_at, last.expires_at + 1))

@@ -1,7 +1,7 @@
 """The write barrier of a connection: what a refused read means for the commands behind it.
 
 Promises: a write that was sent before the client could know that a read of its key was refused is refused
-too. Never: refuses a read, or a command that names other keys only.
+too. Never: refuses a read, or a command that names other keys only. A script without keys stands for all.
 
     LRANGE jobs 0 -1        refused for its size
     DEL jobs                already on its way, and would delete what nobody has read
@@ -15,11 +15,14 @@ from __future__ import annotations
 from collections.abc import Container, Sequence
 
 from kvnode.core.functions import Problem
+from kvnode.core.functions.content import refused_read
 from kvnode.core.functions.registry import Functions
 from kvnode.fronts.common.asking import Fan, Request, Run, Together
-from kvnode.protocol.transactions import READS_ONLY, SCRIPT
+from kvnode.protocol.transactions import COMPILES, READS_ONLY, SCRIPT
 
-BARRED = Problem(
+ANY_KEY = b""
+"""The key of a script that declares none."""
+BARRED = refused_read(
     "ERR not carried out, because an earlier command of this pipeline could not read the key. "
     "Read it in parts, or send this command again"
 )
@@ -39,7 +42,7 @@ def unread_keys(request: Request, problem: Problem) -> list[bytes]:
     runs = _runs_of(request) if problem.aborts else ()
     if not problem.unread:
         runs = [run for run in runs if run.more and run.function != SCRIPT]
-    return [key for run in runs for key in (run.key, *run.more) if key]
+    return [key for run in runs for key in (run.key, *run.more)]
 
 
 def writes_any(request: Request, keys: Container[bytes], functions: Functions) -> bool:
@@ -47,8 +50,10 @@ def writes_any(request: Request, keys: Container[bytes], functions: Functions) -
     for run in _runs_of(request):
         if run.function in functions.reads:
             continue
-        if run.function == SCRIPT and run.args[1].startswith(READS_ONLY):
+        if run.function == SCRIPT and run.args[1].startswith((READS_ONLY, COMPILES)):
             continue
+        if ANY_KEY in keys or run.key == ANY_KEY:
+            return True
         if any(key in keys for key in (run.key, *run.more)):
             return True
     return False

@@ -424,7 +424,9 @@ class Desk:
     def _transact(self, rid: int, together: Together) -> ToNode | Reply:
         """The same for several functions at one moment."""
         runs, steps, gets = together.runs, [], []
-        timeout = config.FRONT_TIMEOUT_MS + len(runs) * 2
+        timeout = config.FRONT_TIMEOUT_MS + len(runs) * (
+            2 + self.largest_pair_bytes() // config.BYTES_PER_MS
+        )
         if len(runs) > 1 and {(run.function, run.args) for run in runs} == {(b"GET", ())}:
             gets = [run.key for run in runs]
         else:

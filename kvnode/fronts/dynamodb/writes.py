@@ -16,6 +16,7 @@ import msgspec
 from msgspec import Raw
 
 from kvnode import config
+from kvnode.core.functions import Problem
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.ranges.copies import SingleCopies
 from kvnode.core.tasks.api import CoreApi, gather, unless_failed
@@ -417,6 +418,8 @@ def _results_in(answer: Any) -> list[WriteResult]:
         raise error_of(answer)
     reply = unpack_reply(answer.reply)
     packed = reply[0] if type(reply) is tuple else reply
+    if type(packed) is Problem and packed.unread:  # too many keys
+        raise invalid(packed.text.removeprefix("ERR "))
     if type(packed) is not bytes:
         raise ApiError(INTERNAL, f"An owner could not carry this write out: {packed!r}")
     return c.unpack_results(packed)

@@ -22,10 +22,10 @@ from kvnode.core.functions.content import SYNTAX, Changes, Refused, refused_read
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult, Step
 from kvnode.core.functions.packing import pack_reply
 from kvnode.fronts.redis.scripts.calls import JobKeys, ScriptKeys
-from kvnode.fronts.redis.scripts.requests import COMPILES, NOT_COMPILED, WRITES, sha_of, split_mode
+from kvnode.fronts.redis.scripts.requests import NOT_COMPILED, WRITES, sha_of, split_mode
 from kvnode.protocol.notifications import Publication
 from kvnode.protocol.redis.databases import MARK, split_key
-from kvnode.protocol.transactions import SCRIPT, KeyStep
+from kvnode.protocol.transactions import COMPILES, SCRIPT, KeyStep
 from kvnode.shell.lua.binary import Cmsgpack, LuaStruct
 from kvnode.shell.lua.cjson import Cjson
 from kvnode.shell.lua.numbers import BIT, Rand48
@@ -101,6 +101,10 @@ def _set_replication(targets: Any = None) -> None:
         raise LuaLimit("every write is replicated here: only REPL_ALL can be set")
 
 
+def _check_acl(*_: Any) -> None:
+    raise LuaLimit("redis.acl_check_cmd is not supported here")
+
+
 def _shebang(source: bytes) -> tuple[bytes, bool]:
     """The Lua of a script, and whether its first line forbids writes. Raises `LuaMisuse`."""
     if not source.startswith(b"#!"):
@@ -142,6 +146,7 @@ class Interpreter:
         redis: dict[str, Callable[..., Any]] = {
             "sha1hex": _sha1hex,
             "setresp": self._choose_protocol,
+            "acl_check_cmd": _check_acl,
             "set_repl": _set_replication,
         }
         libraries = {

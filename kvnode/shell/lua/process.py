@@ -22,6 +22,7 @@ from struct import Struct
 import msgspec
 
 from kvnode import config
+from kvnode.core.functions import Problem
 from kvnode.core.functions.content import refused_read
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
 from kvnode.core.functions.packing import pack_reply
@@ -194,8 +195,9 @@ class LuaProcess:
 
     def _refuse(self, text: str, rids: list[int]) -> None:
         """Answer open jobs with an error."""
+        problem = refused_read(text) if text == TOO_BIG else Problem(text)
         for rid in rids:
-            replies = [pack_reply(refused_read(text))] * len(self._open.pop(rid).transactions)
+            replies = [pack_reply(problem)] * len(self._open.pop(rid).transactions)
             self._refused.append(ScriptResult(rid, replies, {}, exceeded=text == TOO_BIG))
 
     def close(self) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from heapq import heappop, heappush
 
+from kvnode import config
 from kvnode.core.state.outbox import Turn
 from kvnode.protocol.messages import Failed, Get, Got, Message, Put, Scan, Scanned, Written
 from kvnode.protocol.types import Address
@@ -26,6 +27,8 @@ class Debts:
         self._owed: dict[tuple[Address, int], tuple[Tenths, Get | Put | Scan]] = {}
         """Client and request id -> when it is due, and what. A desk uses an answered id again."""
         self._due: list[tuple[Tenths, bytes, int]] = []
+        self._new_commands: list[tuple[bytes, Put]] = []
+        self._queued = 0
 
     # The tuples below are made once. A union of types would be built again at each call.
 
@@ -35,6 +38,20 @@ class Debts:
             due = now + tenths(message.timeout_ms) + SLACK
             self._owed[client, message.rid] = due, message
             heappush(self._due, (due, client, message.rid))
+            if type(message) is Put and message.function:
+                self._new_commands.append((client, message))
+
+    def note_queued(self, total: int, now: Tenths) -> None:
+        """So many commands have joined the commit queue since the boot. Those of this turn may wait there
+        beyond their timeout (docs/limits.md "Sizes").
+        """
+        if total > self._queued:
+            for client, put in self._new_commands:
+                due = now + tenths(config.QUEUE_MS_MAX + put.timeout_ms) + SLACK
+                self._owed[client, put.rid] = due, put
+                heappush(self._due, (due, client, put.rid))
+        self._queued = total
+        self._new_commands.clear()
 
     def excuse(self, now: Tenths) -> None:
         """The node has stood still. An answer that fell due meanwhile may need some turns."""

@@ -80,7 +80,7 @@ def jobs_done(nodes, kinds):
     world.run(600)
     done = len(workers.serials) - before
     workers.finish()
-    assert min(workers.done) > 3, "one has starved"
+    assert workers.longest_ms < 1_000, "one has starved"
     return done
 
 
@@ -143,7 +143,7 @@ def test_a_leader_does_not_commit_what_was_taken_back(monkeypatch):
 
 
 def test_an_expired_receipt_is_not_taken_for_none(monkeypatch):
-    monkeypatch.setattr(config, "RECEIPT_MS", 200)
+    monkeypatch.setattr(config, "FORWARDED_REPLY_MS", 200)
     world, workers = forwarding(kinds=["multi"] * 2)
     monkeypatch.setattr("kvnode.core.transactions.forwarding.Forwarding._tell", lambda *_: None)
     world.run(200)
@@ -154,7 +154,7 @@ def test_an_expired_receipt_is_not_taken_for_none(monkeypatch):
 
 
 def test_a_long_reply_and_a_message_come_from_the_asked_node(monkeypatch):
-    monkeypatch.setattr(config, "RECEIPT_BYTES_MAX", 100)
+    monkeypatch.setattr(config, "FORWARDED_REPLY_BYTES_MAX", 100)
     world, workers = forwarding()
     subscriber, script = (
         Client(world, "n3").subscribe(),
@@ -250,3 +250,23 @@ def test_a_blocking_pop_of_a_list_with_elements_reads_nothing_first():
     assert ask(world, "n1", "BRPOP queue other 1") == [b"queue", b"a"]
     assert not counted(world, "glanced")
     assert ask(world, "n1", "BRPOP text queue 0.001").text.startswith("WRONGTYPE")
+
+
+def test_scripts_with_undeclared_keys_do_not_starve_an_older_transaction():
+    world, script = (
+        started(),
+        b"redis.call('incr', 'a' .. ARGV[1]) redis.call('incr', 'b' .. ARGV[1])",
+    )
+
+    def repeat(wire, number):
+        command = b"EVAL", script, b"0", b"%d" % number
+        wire.send(
+            [command], lambda _: world.timeline.after(120 + 11 * number, repeat, wire, number)
+        )
+
+    for number in range(12):
+        repeat(world.node("n1").door.connect(), number)
+    world.run(200)
+    replies = Client(world, "n1").send("MSET" + "".join(f" a{n} 0" for n in range(12)))
+    world.run(200)
+    assert replies == [b"OK"]

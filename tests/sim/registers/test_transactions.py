@@ -319,3 +319,11 @@ def test_a_wrong_guess_may_hide_the_smallest_key():
     script = "return(redis.call('incr',redis.call('incr',KEYS[1])>(1)and('a')or('c')))"
     assert ask(world, "n1", f"EVAL {script} 1 b") == [1]
     assert ask(world, "n2", "MGET a b c") == [[b"1", b"6", None]]
+
+
+def test_a_limit_that_only_a_wrong_guess_exceeds_fails_nothing(monkeypatch):
+    monkeypatch.setattr(config, "TRANSACTION_KEYS_MAX", 2)
+    world = with_stale_copy()
+    SimLua(world)
+    script = "return(redis.call('get',KEYS[1])or(redis.call('mget','x','y','z')))"
+    assert ask(world, "n1", f"EVAL {script} 1 b") == [b"5"]

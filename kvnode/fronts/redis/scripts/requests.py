@@ -23,12 +23,12 @@ from kvnode.core.functions.integers import integer
 from kvnode.fronts.common.asking import Known, Request, Run, Then, Together
 from kvnode.fronts.redis.keyed import TOO_FEW_KEYS
 from kvnode.protocol.redis.databases import MARK
-from kvnode.protocol.transactions import READS_ONLY, SCRIPT
+from kvnode.protocol.transactions import COMPILES, READS_ONLY, SCRIPT
 
 Args = Sequence[bytes]
 
-WRITES, COMPILES = b"rw", b"load"
-"""The modes of a script's run, beside `READS_ONLY`."""
+WRITES = b"rw"
+"""The usual mode of a script's run, beside `READS_ONLY` and `COMPILES`."""
 LIMITED = b"|"
 """Follows the mode of a script whose channels are limited, and comes before their prefix."""
 EVALSHA = frozenset((b"evalsha", b"EVALSHA"))
