@@ -185,6 +185,9 @@ SWEEP_PAGE = 64
 SWEEP_MEMORY_ROWS = 16
 """So many rows in memory that are not due count as one."""
 
+SWEEP_BLOCK_ROWS = 128
+"""Rows of a memtable that a pass skips together, while none of them changes or is due."""
+
 SWEEP_MS_MIN = 1_000
 """Least time between the beginnings of two passes."""
 

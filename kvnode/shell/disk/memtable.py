@@ -11,6 +11,7 @@ from operator import attrgetter
 from typing import Protocol
 
 from kvnode import config
+from kvnode.core.values.due import DueBlocks
 from kvnode.core.values.order import KeyOrder
 from kvnode.core.values.store import Aside, Hint, HintKey
 from kvnode.core.values.versions import Held
@@ -32,6 +33,7 @@ class Memtable:
     __slots__ = (
         "bytes",
         "crowded",
+        "due_blocks",
         "flushed_records",
         "flushed_registers",
         "hints",
@@ -79,6 +81,8 @@ class Memtable:
         """The same as `rewritten`, for registers."""
         self.undue: set[tuple[bool, bytes]] = set()
         """Outdated entries in the index of due rows: whether of a register, and the key."""
+        self.due_blocks: tuple[DueBlocks, DueBlocks] = {}, {}
+        """What the last pass of the sweep found in the records, and in the registers."""
         self.resumed = False
         """Whether a flush of it was interrupted. Then a row in the table may lack its place."""
         self.saved_slots = 0

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kvnode import config
-from kvnode.core.values.due import due_in_memory, record_due, register_due
+from kvnode.core.values.due import due_in_blocks, record_due, register_due
 from kvnode.core.values.store import GONE, Unreadable
 from kvnode.protocol.types import WallMillis
 from kvnode.shell.sqlite.layers import Layers
@@ -25,10 +25,11 @@ def due_keys(
     """`Store.due_keys`. The table comes last, so a row that is flushed meanwhile is not missed."""
     seen: set[bytes | WallMillis] = set()
     for memtable in (layers.memtable, layers.frozen):
+        blocks = memtable.due_blocks[registers]
         if registers:
-            found = due_in_memory(memtable.registers, register_due, wall, grace_ms)
+            found = due_in_blocks(memtable.registers, blocks, register_due, wall, grace_ms)
         else:
-            found = due_in_memory(memtable.records, record_due, wall, grace_ms)
+            found = due_in_blocks(memtable.records, blocks, record_due, wall, grace_ms)
         for key in found:
             seen.add(key)
             yield key
