@@ -25,7 +25,6 @@ from kvnode.core.functions.together import UNREADABLE
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Publishes
 from kvnode.core.tasks.scheduler import Coroutine, Steps, Tasks
-from kvnode.core.transactions.copies import STALE_HEAD
 from kvnode.core.transactions.evaluator import Batch
 from kvnode.core.transactions.locking import IntentWrites, is_committed, reply_of
 from kvnode.core.transactions.paged.collector import PageCollector
@@ -153,7 +152,28 @@ class Transactions:
             return self._answer(client, ask.rid, UNREADABLE)
         return self.queue.add(self._pending(client, ask, keys, partial(self._send, client, ask)))
 
-    def _read_under_locks(self, client: Address, ask: Transact, answer: OnOutcome) -> None:
+    def _reads_in_queue(self, ask: Transact, keys: list[bytes], functions: set[bytes]) -> bool:
+        """Where transactions queue, no two readings would be equal."""
+        return (
+            1 < len(keys) <= config.TRANSACTION_ASKED_MAX
+            and not ask.pipelined
+            and functions <= self._local.functions.steps
+            and READ_STORED not in functions
+            and any(map(self.queue.is_crowded, keys))
+        )
+
+    def _read_under_locks(
+        self, client: Address, ask: Transact, deadline: Millis, again: Callable[[], Coroutine[None]]
+    ) -> None:
+        """Queue a transaction that only reads. An eventual key takes no lock: then it is read `again`."""
+
+        def answer(result: bytes | Failed) -> None:
+            if isinstance(result, Failed) and result.message == EVENTUAL_KEY:
+                if self._local.now < deadline:
+                    return self.tasks.start(again())
+                result = CHANGING
+            return self._send(client, ask, result)
+
         pending = self._pending(client, ask, ask.keys, answer)
         pending.must_lock = True
         if not self._local.functions.steps.issuperset(step.function for step in ask.steps):
@@ -197,11 +217,15 @@ class Transactions:
         """Begin a transaction that needs the pages of large collections."""
         known, functions = self._local.functions, {step.function for step in ask.steps}
         if functions <= known.reads:
-            return self.tasks.start(self._read_pages(client, ask))
+            deadline = self._local.now + self._timeout(ask)
+            read = partial(self._read_pages, client, ask, deadline)
+            if self._reads_in_queue(ask, ask.keys, functions):
+                return self._read_under_locks(client, ask, deadline, read)
+            return self.tasks.start(read())
         self._local.counters["paged_writes"] += 1
         return self._commit(client, ask, ask.keys)
 
-    def _read_pages(self, client: Address, ask: Transact) -> Coroutine[None]:
+    def _read_pages(self, client: Address, ask: Transact, deadline: Millis) -> Coroutine[None]:
         self._local.counters["paged_reads"] += 1
         result = yield from self._paged_reads.read(
             Batch([(client, ask)], has_scripts=False), ask.keys
@@ -209,8 +233,9 @@ class Transactions:
         match result:
             case (bytes(packed),):
                 self._send(client, ask, packed)
-            case _ if result is STALE_HEAD:
-                self._read_under_locks(client, ask, partial(self._send, client, ask))
+            case Failed(message=CHANGING.message):
+                again = partial(self._read_pages, client, ask, deadline)
+                self._read_under_locks(client, ask, deadline, again)
             case _:
                 self._answer(client, ask.rid, result)
 
@@ -262,17 +287,10 @@ class Transactions:
             return self._answer(client, ask.rid, ())
         answer = partial(self._after_first_try, client, ask)
         if self._local.functions.reads.issuperset(functions):
-            few = 1 < len(keys) <= config.TRANSACTION_ASKED_MAX and not ask.pipelined
-            # Where transactions queue, no two readings would be equal.
-            if (
-                few
-                and functions <= self._local.functions.steps
-                and any(map(self.queue.is_crowded, keys))
-            ):
-                return self._read_under_locks(
-                    client, ask, partial(self._after_locking, client, ask, deadline)
-                )
-            return (yield from self._read(client, ask, deadline))
+            read = partial(self._read, client, ask, deadline)
+            if self._reads_in_queue(ask, keys, functions):
+                return self._read_under_locks(client, ask, deadline, read)
+            return (yield from read())
         one_function = len(keys) == 1 and functions.isdisjoint(self._local.functions.several)
         if one_function and (ask.watched or not self._joins_queue(keys[0], functions)):
             commands = [pack_step(step.function, step.args) for step in ask.steps]
@@ -291,29 +309,15 @@ class Transactions:
         while (result := (yield from snapshots.at_one_moment(ask, ask.keys))) is CHANGING:
             if snapshots.unlockable is not None:
                 return answer(snapshots.unlockable)
-            if self._local.functions.steps.issuperset(
-                step.function for step in ask.steps
-            ):  # a hold tells no version
-                return self._read_under_locks(
-                    client, ask, partial(self._after_locking, client, ask, deadline)
-                )
+            functions = {step.function for step in ask.steps}
+            if functions <= self._local.functions.steps:  # a hold tells no version
+                if READ_STORED in functions:
+                    break  # a batch opens heads, so `_read_pages` queues the client's own steps
+                again = partial(self._read, client, ask, deadline)
+                return self._read_under_locks(client, ask, deadline, again)
             if self._local.now >= deadline:
                 break
         return answer(result)
-
-    def _after_locking(
-        self, client: Address, ask: Transact, deadline: Millis, result: bytes | Failed
-    ) -> None:
-        """A key that is only read may be eventual, or become so between a reading and its hold."""
-        if (
-            isinstance(result, Failed)
-            and result.message == EVENTUAL_KEY
-            and self._local.now < deadline
-        ):
-            return self.tasks.start(self._read(client, ask, deadline))
-        if isinstance(result, Failed) and result.message == EVENTUAL_KEY:
-            result = CHANGING
-        return self._send(client, ask, result)
 
     def _send(self, client: Address, ask: Transact, result: bytes | Failed) -> None:
         """Answer with an outcome of the commit queue."""

@@ -270,3 +270,19 @@ def test_scripts_with_undeclared_keys_do_not_starve_an_older_transaction():
     replies = Client(world, "n1").send("MSET" + "".join(f" a{n} 0" for n in range(12)))
     world.run(200)
     assert replies == [b"OK"]
+
+
+@pytest.mark.parametrize("workers_at", [["n1"], ["n1", "n2"] * 3], ids=["one", "six"])
+@pytest.mark.parametrize("node", ["n1", "n2", "n3"])
+def test_a_busy_large_queue_is_read_at_one_moment_with_other_keys(workers_at, node):
+    world = started()
+    assert ask(world, "n1", "RPUSH queue" + " 0123456789" * 2_000) == 2_000
+    workers = Workers(world, workers_at, ["multi"] * len(workers_at))
+    world.run_until(lambda: len(workers.serials) > 10)
+    reads = [(b"LLEN", b"queue"), (b"LINDEX", b"queue", b"-1"), (b"GET", b"sent")]
+    replies = []
+    world.node(node).door.connect().send([(b"MULTI",), *reads, (b"EXEC",)] * 8, replies.append)
+    world.run_until(lambda: len(replies) == 40)
+    for length, last, sent in replies[4::5]:
+        assert (length, last) == (2_000 + int(sent), b"0123456789")
+    workers.finish()
