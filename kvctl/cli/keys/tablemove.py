@@ -29,6 +29,8 @@ def import_items(ctl: Ctl, source: str, table: str, *, dry_run: bool) -> None:
         port = None if dry_run else stack.enter_context(closing(TablePort(ctl.client(), table)))
         files = checked_files(_rereadable(source, stack))
         total = sum(files.values())
+        if not total:
+            ctl.note("the export is empty")
         tick = stack.enter_context(progress_bar("read" if dry_run else "imported", total))
         for file in files:
             place = f"{file.name}, " if len(files) > 1 else ""

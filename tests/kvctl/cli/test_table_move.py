@@ -91,3 +91,7 @@ def test_a_secured_port_gets_signed_requests_over_tls(kvctl: Kvctl, tmp_path: Pa
     assert "kvctl auth aws" in run().errors
     assert "AWS_CA_BUNDLE" in run(AWS_SHARED_CREDENTIALS_FILE=file).errors
     assert run(AWS_SHARED_CREDENTIALS_FILE=file, AWS_CA_BUNDLE=cert).json["imported"] == 1
+
+
+def test_an_empty_export_is_noted(kvctl: Kvctl) -> None:
+    assert "is empty" in kvctl("import", "-", "--table", "orders", "--dry-run").errors
