@@ -6,8 +6,9 @@ Never: holds a vote or a replica's write, which do not depend on declarations.
 
 from __future__ import annotations
 
-from collections import deque
 from typing import Any
+
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.admission.stopping import refuse_unbegun
@@ -23,8 +24,8 @@ class HeldRequests:
 
     def __init__(self, local: Local) -> None:
         self._local = local
-        self._held: deque[tuple[Millis, Address, Any]] = deque()
-        """Each with the time at which it is refused."""
+        self._held: list[tuple[Millis, Address, Any]] = []
+        """Each with the time at which it has arrived."""
 
     def takes(self, sender: Address, message: object) -> bool:
         """Hold a request, unless it can be served, or is refused for another reason."""
@@ -38,22 +39,35 @@ class HeldRequests:
         if not local.routes.is_member:
             return False
         if len(self._held) < config.UNDECLARED_REQUESTS_MAX:
-            self._held.append((local.now + config.UNDECLARED_MS_MAX, sender, message))
+            self._held.append((local.now, sender, message))
         else:
             refuse_unbegun(local, sender, message, UNDECLARED)
         return True
 
     def release(self) -> list[tuple[Address, Any]]:
-        """The declarations are known: returns the requests that can go on."""
-        self.on_tick(self._local.now)
-        held, self._held = self._held, deque()
-        return [(sender, request) for _, sender, request in held]
+        """The declarations are known: returns the requests that can go on, with the time that they have left."""
+        now = self._local.now
+        self.on_tick(now)
+        held, self._held = self._held, []
+        return [
+            (sender, replace(request, timeout_ms=self._timeout(request) - int(now - since)))
+            for since, sender, request in held
+        ]
+
+    def _timeout(self, request: Get | Put | Transact) -> int:
+        return request.timeout_ms or self._local.settings.deadline_ms
 
     def on_tick(self, now: Millis) -> None:
         """Refuse what has waited for too long."""
-        while self._held and self._held[0][0] <= now:
-            _, sender, request = self._held.popleft()
-            refuse_unbegun(self._local, sender, request, self._local.standing.refusal or UNDECLARED)
+        if not self._held:
+            return
+        local = self._local
+        held, self._held = self._held, []
+        for since, sender, request in held:
+            if now - since < min(config.UNDECLARED_MS_MAX, self._timeout(request)):
+                self._held.append((since, sender, request))
+            else:
+                refuse_unbegun(local, sender, request, local.standing.refusal or UNDECLARED)
 
     @property
     def busy(self) -> bool:

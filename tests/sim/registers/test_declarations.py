@@ -3,9 +3,12 @@
 import pytest
 
 from kvnode import config
+from kvnode.core.admission.undeclared import HeldRequests
 from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.protocol.annotations import Annotate, Annotation
 from kvnode.protocol.caches import MEMCACHED_DATABASE, budget_name
+from kvnode.protocol.messages import Get
+from kvnode.protocol.types import DEFAULT, STRONG
 from tests.harness.fronts.one_dict import OneDict
 from tests.harness.sim.doors import ask, started
 
@@ -111,6 +114,16 @@ def test_a_new_disk_stores_no_stream_in_a_cache(world, monkeypatch):
         world.run(1_000)
         assert "which databases are caches" in ask(world, "n3", "SELECT 15", "XADD s * a 1").text
     assert "a cache takes no stream" in ask(world, "n3", "SELECT 15", "XADD s * a 1").text
+
+
+def test_the_wait_for_declarations_counts_towards_the_timeout(world):
+    local = world.node("n1").local
+    local.caches.learnt = False
+    held = HeldRequests(local)
+    for timeout_ms in (2_000, 100):
+        assert held.takes(b"client", Get(timeout_ms, b"k", DEFAULT, STRONG, timeout_ms))
+    local.now += 150.5
+    assert [(get.rid, get.timeout_ms) for _, get in held.release()] == [(2_000, 1_850)]
 
 
 def test_notes_do_not_displace_a_declaration(world):
