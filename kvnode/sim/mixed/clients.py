@@ -16,6 +16,7 @@ from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
 from kvnode.core.values.store import ROOMY
 from kvnode.protocol.authors import TO_BE_NAMED
 from kvnode.protocol.backup.restores import BackupEntry
+from kvnode.protocol.limits import NO_ROOM
 from kvnode.protocol.messages import Get, Put
 from kvnode.protocol.redis.databases import client_key, stored_key
 from kvnode.protocol.types import DEFAULT, MODES, STRONG, NodeId
@@ -24,7 +25,8 @@ from kvnode.sim.cases.case import Case, PlannedOp
 from kvnode.sim.cases.transactions import WAITING_MAX, PacketSender, told_of
 from kvnode.sim.cases.variations import begin_habits
 from kvnode.sim.cases.workloads import EXEC, keys_of
-from kvnode.sim.judge.redis import Words
+from kvnode.sim.judge.history import Fate
+from kvnode.sim.judge.redis import NO_REPLY, Words
 from kvnode.sim.judge.transactions import Reply, Transaction
 from kvnode.sim.mixed.features import Feature, Meetings
 from kvnode.sim.mixed.plan import DURABLE, DURABLE_NUMBER, Act, GroupPlan, database_of
@@ -156,6 +158,8 @@ class MixedClients:
         self._meetings = meetings
         self._open = 0
         """Operations that are planned or under way, but for packets that wait for replies."""
+        self._fills = 0
+        """How many operations keep disks full now."""
         self.packets = PacketSender(world)
         self.records = {group: GroupRecord() for group in sorted({op.key for op in case.ops})}
         self._visits = GroupPlan(
@@ -230,7 +234,19 @@ class MixedClients:
     def _memcached(self, op: PlannedOp, node: NodeId) -> None:
         self._world.happened["memcached commands"] += 1
         wire = self._world.node(node).door.connect_memcached()
-        self.packets.converse(f"memcached{op.number}", op.key, wire, op.commands)
+        met_full_disk = self._fills > 0
+
+        def note_delete(replies: list[Reply]) -> None:
+            """A `set` that finds no room deletes the old value (docs/memcached.md)."""
+            (words,), last = op.commands, self.packets.histories[op.key][-1]
+            unknown = met_full_disk and last.fate is Fate.UNKNOWN
+            if words[0] == b"SET" and (unknown or NO_ROOM in str(replies[0])):
+                delete = replace(
+                    last, commands=((b"DEL", words[1]),), told=NO_REPLY, lingers=unknown
+                )
+                self.packets.histories[op.key].append(delete)
+
+        self.packets.converse(f"memcached{op.number}", op.key, wire, op.commands, note_delete)
 
     def _script(self, op: PlannedOp, node: NodeId) -> None:
         timeline, packets, end = self._world.timeline, self.packets, self._begin(Feature.SCRIPT, op)
@@ -325,12 +341,14 @@ class MixedClients:
 
         def free() -> None:
             self._open -= 1
+            self._fills -= 1
             for disk in disks:
                 disk.fullness = ROOMY
 
         for disk in disks:
             disk.fullness = op.count
         self._open += 1
+        self._fills += 1
         world.timeline.after(tenths(FULL_MS), free)
 
 

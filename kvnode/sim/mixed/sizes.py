@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator
 from random import Random
 from typing import Any
 
+from kvnode.core.functions.replies import BUDGET_SETTING
 from kvnode.protocol.types import NodeId
 from kvnode.sim.cases.campaign import upgrades
 from kvnode.sim.cases.case import Case
@@ -195,11 +196,15 @@ class SizeClient:
 
     def _repeat(self, node: NodeId, read: AtomicUnit) -> None:
         def on_replies(replies: list[Any]) -> None:
-            if not isinstance(replies[0], ErrorReply):
+            if not isinstance(replies[-1], ErrorReply):
                 self._problems.append(("no_shared_limit", read))
             self._next()
 
-        self._send(node, list(read.commands), on_replies)
+        commands = list(read.commands)
+        if BUDGET_SETTING in str(read.replies[0]):
+            # A get of a plain value does not check this limit, whose least real value it cannot reach.
+            commands = [MULTI, *commands, EXEC]
+        self._send(node, commands, on_replies)
 
     def _awaits_upgrade(self, error: ErrorReply) -> bool:
         """Nobody can publish beside a member of an early release: docs/notifications.md "Pub/sub"."""
