@@ -47,6 +47,7 @@ EVENTUAL_KEY = "the key has mode eventual, and this needs mode strong"
 """The message of the refusal that `kvctl convert` ends."""
 STOPPING = "the node is stopping: ask another one"
 """The message of the refusal after which a forwarder asks the next owner."""
+MAYBE_MADE_IN_EVENTUAL = "another attempt may have made this write before the key became strong"
 LATE_FOR_STRONG = "the key has mode strong, and another attempt may have been made in mode eventual"
 """The message of the refusal after which a sender that still waits sends its write `to_register`."""
 HEDGING_PROTOCOL = 5

@@ -44,7 +44,12 @@ from kvnode.core.state.modes import is_eventual, was_made_in_eventual
 from kvnode.protocol.messages import Error, Put
 from kvnode.protocol.redis.kinds import COLLECTIONS
 from kvnode.protocol.redis.pages import plain_bytes_max
-from kvnode.protocol.requests import FENCING_PROTOCOL, LATE_FOR_STRONG, can_be_fenced
+from kvnode.protocol.requests import (
+    FENCING_PROTOCOL,
+    LATE_FOR_STRONG,
+    MAYBE_MADE_IN_EVENTUAL,
+    can_be_fenced,
+)
 from kvnode.protocol.transactions import ENDINGS, INTENT_WRITES
 from kvnode.protocol.types import Record
 
@@ -86,8 +91,7 @@ def proposal_for(local: Local, one: Round, current: Record) -> Record | Refusal:
         return _conflict(local, one, ask, current, problem)
     if ask.author and ask.follow:
         if local.outbox.any_records and was_made_in_eventual(local, ask):
-            text = "another attempt may have made this write before the key became strong"
-            return Refusal(Error.INDETERMINATE, text)
+            return Refusal(Error.INDETERMINATE, MAYBE_MADE_IN_EVENTUAL)
         if ask.hedge_at and _may_be_made_in_eventual(local, ask):
             return Refusal(Error.REFUSED, LATE_FOR_STRONG)
     return _next(local, one, ask, current, writes)

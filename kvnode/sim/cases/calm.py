@@ -18,6 +18,7 @@ from itertools import accumulate
 
 from kvnode.core.operations.restore import UNFINISHED
 from kvnode.protocol.messages import Error, Failed, Got, Put, Scan, Scanned, Written
+from kvnode.protocol.requests import MAYBE_MADE_IN_EVENTUAL
 from kvnode.protocol.types import Record, decode_record
 from kvnode.sim.cases.variations import LEFT
 from kvnode.sim.judge.check import Violation
@@ -50,6 +51,22 @@ def failed_calls(calls: Iterable[Call]) -> Iterator[Violation]:
             continue
         key = b"" if isinstance(request, Scan) else request.key
         yield Violation("nothing_fails", key, f"{request} ended with {reply}")
+
+
+def is_overtaken(call: Call, calls: Iterable[Call]) -> bool:
+    """Whether a write's outcome is unknown because its key became strong, and a later write of its own
+    client came first (docs/limits.md).
+    """
+    put, reply = call.ask, call.result
+    if type(put) is not Put or type(reply) is not Failed or reply.message != MAYBE_MADE_IN_EVENTUAL:
+        return False
+    return any(
+        type(other.ask) is Put
+        and (other.ask.key, other.ask.author) == (put.key, put.author)
+        and other.ask.number > put.number
+        and other.invoked <= (call.replied or 0)
+        for other in calls
+    )
 
 
 def failed_commands(outcomes: Mapping[str, int]) -> Iterator[Violation]:

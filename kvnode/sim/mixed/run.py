@@ -364,7 +364,8 @@ class MixedRun:
         self._violations += calm.failed_commands(self._table.outcomes if self._table else {})
         for record in clients.records.values():
             converting = [call for run in record.conversions for call in run.calls]
-            self._violations += calm.failed_calls([*record.calls, *converting])
+            calls = [call for call in record.calls if not calm.is_overtaken(call, record.calls)]
+            self._violations += calm.failed_calls([*calls, *converting])
             self._violations += calm.stale_values(
                 call
                 for call in record.calls

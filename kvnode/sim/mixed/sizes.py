@@ -31,6 +31,8 @@ from kvnode.sim.world.clock import derive, tenths
 from kvnode.sim.world.world import World
 
 CLIENT_EACH_MS, PACKETS = 700, 8
+REPEATABLE = frozenset(READS) - {b"SRANDMEMBER"}
+"""Reads that need the same pages each time."""
 WHOLE = {
     b"RPUSH": (b"LRANGE", b"0", b"-1"),
     b"SADD": (b"SMEMBERS",),
@@ -186,7 +188,7 @@ class SizeClient:
             units = _each_alone(commands, replies)
             self._units += units
             self._problems += [("unread_is_kept", unit) for unit in writes_behind_refusals(units)]
-            refused = [unit for unit in units if unit.refused and unit.commands[0][0] in READS]
+            refused = [unit for unit in units if unit.refused and unit.commands[0][0] in REPEATABLE]
             if refused and self._world.serves(node) and not any(unit.unknown for unit in units):
                 self._repeat(node, refused[-1])
             else:
