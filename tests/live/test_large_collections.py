@@ -84,7 +84,7 @@ def test_a_backup_counts_no_page_and_brings_back_every_type(nodes, door, tmp_pat
     nodes.do(f"backup create {file}")
     with file.open("rb") as opened:
         manifest = BackupReader(opened, "backup").manifest
-    assert (manifest.format, manifest.counts.keys) == (4, 4)
+    assert (manifest.format, manifest.counts.keys) == (5, 4)
     door.flushall()
 
     assert eventually(lambda: not nodes.kvctl("backup", "restore", str(file), "--dry-run").code, 60)
