@@ -376,11 +376,15 @@ def _versions_read(run: ConversionRun) -> list[Version]:
 
 
 def _copies(run: ConversionRun) -> Iterator[Version]:
-    """The versions that a conversion has written to the register."""
-    read = {version.value: version for version in _versions_read(run)}
-    for call in run.calls:
+    """The versions that a conversion has written to the register.
+
+    A merge may write the same bytes again, so what was read before the mark counts first.
+    """
+    for place, call in enumerate(run.calls):
         if isinstance(call.result, Written) and (value := _value_of(call.ask)[0]) is not None:
-            yield read[value]
+            before_mark = ConversionRun(run.key, run.calls[: place - 2])
+            read = [*_versions_read(run), *_versions_read(before_mark)]
+            yield {version.value: version for version in read}[value]
 
 
 def _undoes(run: ConversionRun, delete: Written) -> bool:
