@@ -107,6 +107,9 @@ script counts."""
 WEIGHT_ARGUMENTS, WEIGHT_BYTES = 8, 4_096
 """So many arguments, and so many of their bytes, count as one more command."""
 
+LOCKING_BYTES_MAX = 8 * 1024 * 1024
+"""About so many bytes of values a transaction locks or releases at once. Each is copied several times."""
+
 QUEUE_MS_MAX = 10_000
 """How long a command of a protocol port may wait in the commit queue. Then it is refused."""
 

@@ -197,6 +197,11 @@ def test_the_keys_and_values_of_one_transaction(client):
     assert_refused(client, "max_transaction_bytes", ("MGET", *keys[: count + 1]))
     assert_refused(client, "max_transaction_bytes", ("MGET", *keys[:1] * 9_000))
     assert_refused(client, "memory", ("EVAL", "return 1", count, *keys[:count]))
+    assert len(transaction(client, ("INCR", "n"), ("MGET", *keys[:count]))[1]) == count
+    appends = [("APPEND", key, "x") for key in keys[:count]]
+    assert transaction(client, *appends) == [LARGE + 1] * count
+    assert [client.strlen(key) for key in keys[:count]] == [LARGE + 1] * count
+    assert client.delete(*keys[:count]) == count
 
 
 @pytest.mark.slow

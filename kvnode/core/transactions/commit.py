@@ -36,6 +36,7 @@ from kvnode.core.transactions.locking import (
 from kvnode.core.transactions.pending import HANDED_BACK, Pending
 from kvnode.core.transactions.plan import BatchPlan, Planner, content_in_record
 from kvnode.core.transactions.receipts import is_used, receipt_with
+from kvnode.core.transactions.sizes import windows
 from kvnode.protocol.messages import Error, Failed, Put, Written
 from kvnode.protocol.transactions import SWAP
 from kvnode.protocol.types import DEFAULT, STRONG, Millis
@@ -226,6 +227,8 @@ class BatchCommit:
             elif again:
                 plan = BatchPlan(dict.fromkeys([*self.planner.keys, attempt.first], GONE))
             else:
+                plan.reads.clear()  # a long reply needs their memory
+                attempt.contents.clear()
                 host.finish(self, result)
             host.finishing.add(intent.id)
             yield from attempt.end()
@@ -242,14 +245,20 @@ class BatchCommit:
             wanted = self._wanted(plan)
             if min(wanted, default=attempt.first) < attempt.first:
                 return plan
-            size = sum([len(content.value or b"") for content in plan.changes.values()])
+            contents = *plan.reads.values(), *plan.changes.values()
+            size = sum([len(content.value or b"") for content in contents])
             pages = len(wanted) - self._declared + size // config.PAGE_BYTES_MAX
             self._extra_keys = max(self._extra_keys, pages)
             attempt.deadline = self._deadline
             attempt.writes.after = plan.after
-            stop = yield from attempt.hold(attempt.missing(wanted), self.planner.overwritten)
-            if stop != ():
-                return stop
+            missing = attempt.missing(wanted)
+            for window in windows(self._local, missing, plan.reads, plan.changes):
+                holds = missing if window is missing else {key: missing[key] for key in window}
+                stop = yield from attempt.hold(holds, self.planner.overwritten)
+                if stop != ():
+                    return stop
+                if holds is not missing:
+                    attempt.share_contents(holds, plan.reads)
             handed_back = self._hand_back(attempt, plan)
             if not self.members:
                 return HANDED_BACK

@@ -34,6 +34,7 @@ from kvnode.core.functions.stored import digest_of_write
 from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
 from kvnode.core.tasks.scheduler import Outcome, Steps
+from kvnode.core.transactions.sizes import windows
 from kvnode.protocol.messages import Error, Failed, Put, Written
 from kvnode.protocol.transactions import (
     ABORT,
@@ -88,7 +89,8 @@ class IntentWrites:
 
     def drop(self, keys: Iterable[bytes]) -> Steps[None]:
         """Free keys of a transaction that can never commit."""
-        yield [self.put(key, ABORT) for key in keys]
+        for window in windows(self._local, [*keys]):
+            yield [self.put(key, ABORT) for key in window]
 
     def release(self, others: Iterable[bytes]) -> Steps[None]:
         """Free all keys of a committed transaction. What fails is left to whoever meets it."""
@@ -99,7 +101,9 @@ class IntentWrites:
         """Ends with whether all are free. Those that a long turn of this node has failed are tried again."""
         for _ in range(config.RELEASE_TRIES):
             began = self._local.now
-            answers = yield [self.put(key, RELEASE) for key in keys]
+            answers: list[Outcome] = []
+            for window in windows(self._local, keys):
+                answers += yield [self.put(key, RELEASE) for key in window]
             keys = [
                 key
                 for key, answer in zip(keys, answers, strict=True)
@@ -204,6 +208,12 @@ class Attempt:
             self.failed_keys.add(key)
             stop = reply if stop == () else stop
         return stop
+
+    def share_contents(self, keys: Iterable[bytes], guesses: Mapping[bytes, Content]) -> None:
+        """Keep a value once in memory, where its hold has read what was guessed."""
+        for key in keys:
+            if key in guesses and guesses[key] == self.contents.get(key):
+                self.contents[key] = guesses[key]
 
     def commit(self, content: Content | None) -> Steps[Problem | Failed | None]:
         """Step 3, with the new content of the first key. Ends with None if it is committed."""

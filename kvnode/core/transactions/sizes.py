@@ -6,10 +6,10 @@ refuses a command for an estimate: only a group, whose commands are then sent in
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from kvnode import config
-from kvnode.core.functions.content import Problem
+from kvnode.core.functions.content import Content, Problem
 from kvnode.core.functions.replies import over_budget
 from kvnode.core.state.local import Local
 from kvnode.protocol.transactions import Transact
@@ -33,3 +33,23 @@ def values_problem(local: Local, request: Transact, keys: Sequence[bytes]) -> Pr
         if room < 0:
             return over_budget(limit)
     return None
+
+
+def windows(
+    local: Local, keys: Collection[bytes], *known: Mapping[bytes, Content]
+) -> list[Collection[bytes]]:
+    """The keys of a transaction, in groups that are locked or released at once: that rewrites their values.
+
+    known: their old and new contents. Without any, this node's copies count.
+    """
+    if len(keys) * local.caches.largest_pair_bytes <= 4 * config.LOCKING_BYTES_MAX:
+        return [keys]
+    groups: dict[int, list[bytes]] = {}
+    size = 0
+    for key in keys:
+        groups.setdefault(size // config.LOCKING_BYTES_MAX, []).append(key)
+        values = [each[key].value for each in known if key in each]
+        if not known or key not in known[0]:
+            values += local.outbox.registers_of((key,))
+        size += sum(map(len, filter(None, values)))
+    return [*groups.values()]
