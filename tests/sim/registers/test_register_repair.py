@@ -277,8 +277,7 @@ def nobody_repairs(patch: pytest.MonkeyPatch) -> None:
 
 def registers_are_in_no_exchange(patch: pytest.MonkeyPatch) -> None:
     """They are in the tree, but never compared."""
-    patch.setattr("kvnode.core.healing.leaflist.accepted_in", lambda store, leaves: iter(()))
-    patch.setattr("kvnode.core.healing.responder.accepted_in", lambda store, leaves: iter(()))
+    patch.setattr("kvnode.core.values.marks.LeafRows.accepted", lambda rows: iter(()))
 
 
 @pytest.mark.parametrize("plant", [nobody_repairs, registers_are_in_no_exchange])

@@ -237,7 +237,7 @@ def test_a_tombstone_that_a_fallback_keeps_is_not_reaped_and_a_late_one_kills_no
     for name in owners:  # reaped none the less: an operator removed the data directories
         world.wipe(name)
         world.restart(name)
-    world.run(100)
+    world.run_until(lambda: world.node(cast.first).local.caches.learnt)
     new = world.wait(world.put("k", "new", via=cast.first, w=3))
     assert new.written
     world.heal()
