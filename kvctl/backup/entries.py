@@ -20,6 +20,7 @@ from kvnode.core.values.leafsets import NO_HASHES, LeafHashes, leaf_set, overlay
 from kvnode.core.values.marks import mark_of
 from kvnode.core.values.versions import ABSENT, digest_of, live, merge
 from kvnode.protocol.backup.restores import BackupEntry, BackupValue
+from kvnode.protocol.redis.pages import is_receipt
 from kvnode.protocol.types import Record, WallMillis, decode_record
 
 Rows = dict[bytes, bytes]
@@ -62,7 +63,7 @@ class EntryMerger:
                 merged.append((leaf, key, ABSENT, mark_of(latest[ACCEPTED])))
                 if alive or latest[0] & LOCKED:
                     self._unsettled.add(leaf)
-            if alive or register is not None:
+            if alive or (register is not None and not is_receipt(key)):
                 siblings = tuple([BackupValue(v.value, v.expires_at, v.meta) for v in alive])
                 entries.append(BackupEntry(key, register, siblings))
         self._tree.change_all(merged)
