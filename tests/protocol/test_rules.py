@@ -4,6 +4,7 @@ import pytest
 
 from kvnode.protocol.messages import MESSAGE_TYPES, Wire
 from kvnode.protocol.rules import EpochRule, Role
+from kvnode.protocol.transactions import ForwardTransaction
 
 FIELDS = {
     EpochRule.KEY: {"rid", "epoch", "key"},
@@ -26,5 +27,7 @@ def test_the_epoch_rule_of_each_message_fits_its_fields():
     for kind in MESSAGE_TYPES:
         fields = set(kind.__struct_fields__)
         assert FIELDS[kind.rules.epoch] <= fields, kind
-        if kind.rules.role is Role.NODE and "deadline" in fields:  # it writes at an owner
+        if kind is ForwardTransaction:  # any member may coordinate it, and its writes have epochs
+            assert kind.rules.epoch is EpochRule.NONE
+        elif kind.rules.role is Role.NODE and "deadline" in fields:  # it writes at an owner
             assert kind.rules.epoch is not EpochRule.NONE, kind
