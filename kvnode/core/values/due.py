@@ -28,8 +28,6 @@ from kvnode.protocol.types import WallMillis, decode_stored_record, time_to_wall
 Row = TypeVar("Row")
 DueTime = tuple[bool, WallMillis]
 """Whether a row is a tombstone, so that the grace is to be added; and its time."""
-DueBlocks = dict[int, tuple[int, WallMillis]]
-"""Where a block of rows begins -> a hash of them, and their earliest due time."""
 _time_at = Struct(">Q").unpack_from
 
 
@@ -92,30 +90,3 @@ def due_in_memory(
                 elif at < later:
                     later = at
         yield later
-
-
-def due_in_blocks(
-    rows: Mapping[bytes, Row],
-    blocks: DueBlocks,
-    due_of: Callable[[Row], DueTime | None],
-    wall: WallMillis,
-    grace_ms: int,
-) -> Iterator[bytes | WallMillis]:
-    """`due_in_memory` for repeated passes: it decodes only blocks that have changed or are due.
-
-    A change shows in the hash, which Python keeps with each bytes object. So writes keep no index.
-    """
-    keys = list(rows)
-    for start in range(0, len(keys), config.SWEEP_BLOCK_ROWS):
-        names = keys[start : start + config.SWEEP_BLOCK_ROWS]
-        fingerprint = hash((grace_ms, *map(rows.get, names)))
-        known, earliest = blocks.get(start, (None, 0))
-        if known == fingerprint and earliest > wall:
-            yield earliest
-            continue
-        block = {key: rows[key] for key in names if key in rows}
-        earliest = config.FOREVER_MS
-        for found in due_in_memory(block, due_of, wall, grace_ms):
-            earliest = 0 if isinstance(found, bytes) else min(earliest, found)
-            yield found
-        blocks[start] = fingerprint, earliest

@@ -11,10 +11,13 @@ from operator import attrgetter
 from typing import Protocol
 
 from kvnode import config
-from kvnode.core.values.due import DueBlocks
 from kvnode.core.values.order import KeyOrder
 from kvnode.core.values.store import Aside, Hint, HintKey
 from kvnode.core.values.versions import Held
+from kvnode.protocol.types import WallMillis
+
+DueBlocks = dict[int, tuple[int, WallMillis]]
+"""Where a block of rows begins -> a hash of them, and their earliest due time."""
 
 
 class Emptied(Protocol):

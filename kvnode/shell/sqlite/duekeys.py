@@ -10,12 +10,13 @@ noticed here when its time comes, and the next flush removes it.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 
 from kvnode import config
-from kvnode.core.values.due import due_in_blocks, record_due, register_due
+from kvnode.core.values.due import DueTime, Row, due_in_memory, record_due, register_due
 from kvnode.core.values.store import GONE, Unreadable
 from kvnode.protocol.types import WallMillis
+from kvnode.shell.disk.memtable import DueBlocks
 from kvnode.shell.sqlite.layers import Layers
 
 
@@ -63,3 +64,30 @@ def _is_stale(layers: Layers, registers: bool, key: bytes) -> bool:
         layers.memtable.undue.add((registers, key))
         layers.memtable.bytes += len(key) + config.ENTRY_OVERHEAD_BYTES
     return due is None
+
+
+def due_in_blocks(
+    rows: Mapping[bytes, Row],
+    blocks: DueBlocks,
+    due_of: Callable[[Row], DueTime | None],
+    wall: WallMillis,
+    grace_ms: int,
+) -> Iterator[bytes | WallMillis]:
+    """`due_in_memory` for repeated passes: it decodes only blocks that have changed or are due.
+
+    A change shows in the hash, which Python keeps with each bytes object. So writes keep no index.
+    """
+    keys = list(rows)
+    for start in range(0, len(keys), config.SWEEP_BLOCK_ROWS):
+        names = keys[start : start + config.SWEEP_BLOCK_ROWS]
+        fingerprint = hash((grace_ms, *map(rows.get, names)))
+        known, earliest = blocks.get(start, (None, 0))
+        if known == fingerprint and earliest > wall:
+            yield earliest
+            continue
+        block = {key: rows[key] for key in names if key in rows}
+        earliest = config.FOREVER_MS
+        for found in due_in_memory(block, due_of, wall, grace_ms):
+            earliest = 0 if isinstance(found, bytes) else min(earliest, found)
+            yield found
+        blocks[start] = fingerprint, earliest
