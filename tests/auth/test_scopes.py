@@ -25,7 +25,7 @@ from kvnode.fronts.dynamodb.scopes import TABLES_OF, call_in_scope
 from kvnode.fronts.memcached import guarded as memcached
 from kvnode.fronts.protocols import COMMAND_ROLES
 from kvnode.fronts.redis.commands import PARENTS, SPECS
-from kvnode.fronts.redis.scopes import RULES, rule_of
+from kvnode.fronts.redis.scopes import RULES
 from kvnode.protocol import messages as m
 from kvnode.protocol.notifications import Publication, WatchKeys
 from kvnode.protocol.redis.databases import STORED, TABLES, stored_key
@@ -74,15 +74,13 @@ def test_redis_commands_stay_within_the_scope(allowed, denied):
 
 
 def test_every_redis_command_has_a_rule_or_is_known_to_be_denied():
-    own = redis_as(None)._commands
-    without = {name for name, spec in SPECS.items() if rule_of(spec, own) is None}
+    without = {name for name, spec in SPECS.items() if spec.scope == "-"}
     assert {name for name in without - PARENTS if not name.endswith("|help")} == {
         *("flushall", "debug", "client|list", "client|kill", "config|set", "config|resetstat"),
         *("function|flush", "script|flush", "script|kill", "pubsub|numpat"),
         *("slowlog|get", "slowlog|len", "slowlog|reset"),
     }
-    assert RULES.keys() <= SPECS.keys()
-    assert rule_of(SPECS["move"]._replace(name="new"), {"new"}) is None
+    assert RULES.keys() == {spec.scope for spec in SPECS.values()}
 
 
 def test_no_redis_command_reaches_data_from_a_database_outside_the_scope():

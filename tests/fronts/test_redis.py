@@ -18,9 +18,10 @@ from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.content import OK
 from kvnode.core.values.cursors import cursor_of
 from kvnode.fronts.common.asking import Ask, Question, Run, Together, Walk
-from kvnode.fronts.redis import keyed, pubsub
+from kvnode.fronts.redis import blocking, pubsub, xread
+from kvnode.fronts.redis.about import About
 from kvnode.fronts.redis.census import Census
-from kvnode.fronts.redis.connection import RedisConnection
+from kvnode.fronts.redis.connection import OF_DATABASE, STATELESS, RedisConnection
 from kvnode.fronts.redis.functions.declared import FUNCTIONS
 from kvnode.fronts.redis.resp import pack
 from kvnode.fronts.redis.scripts.requests import ScriptCache
@@ -448,10 +449,24 @@ def test_each_row_names_the_handler_that_knows_its_command() -> None:
     def rows(handler: Handler) -> set[str]:
         return {name for name, spec in SPECS.items() if spec.handler is handler}
 
-    assert rows(Handler.CONNECTION) == RedisConnection(1)._commands.keys()
-    assert rows(Handler.SCRIPT) == ScriptCache().commands.keys()
+    owners = {
+        "connection": RedisConnection,
+        "scripts": ScriptCache,
+        "subscriptions": pubsub.Subscriptions,
+        "about": About,
+        "blocking": blocking,
+        "xread": xread,
+    }
+    for spec in SPECS.values():
+        assert spec.owner not in owners or callable(getattr(owners[spec.owner], spec.code))
+    assert rows(Handler.STATELESS) == STATELESS.keys()
+    assert rows(Handler.DATABASE) == OF_DATABASE.keys()
     assert rows(Handler.SUBSCRIPTION) == pubsub.SUBSCRIBING.keys()
     assert {name.removesuffix("|help") for name in rows(Handler.HELP)} == PARENTS
-    functions = {name.partition("|")[0].upper().encode() for name in rows(Handler.KEYS)}
-    assert functions <= {*FUNCTIONS.single, *FUNCTIONS.several, *keyed.SPECIAL}
+    for handler, functions in (
+        (Handler.FUNCTION, FUNCTIONS.single),
+        (Handler.PAGED, FUNCTIONS.paged),
+        (Handler.SEVERAL, FUNCTIONS.several),
+    ):
+        assert {name.upper().encode() for name in rows(handler)} <= functions.keys()
     assert all(spec.role != "read" for spec in SPECS.values() if "write" in spec.flags)

@@ -1,6 +1,6 @@
 """The Redis protocol.
 
-table.py         a row for each command: arguments, keys, role and handler. Read this first
+table.py         a row for each command: arguments, keys, role, scope and code. Read this first
 functions/       what each command makes of the values of its keys
 resp.py          bytes to commands, replies to bytes
 connection.py    one connection, and the commands that change it
@@ -11,7 +11,7 @@ unsupported.py   the commands of Redis that are missing here
 keyed.py         commands on keys, as requests to the node
 modes.py         the arguments of KV.MODE
 scans.py         commands about all keys: SCAN, KEYS, DBSIZE
-databases.py     MOVE and COPY
+databases.py     MOVE, COPY and the flushes
 scripts/         EVAL and its relatives, and what a script's commands do
 pubsub.py        PUBLISH, PUBSUB, and the subscriptions of a connection
 blocking.py      BLPOP and its relatives

@@ -13,6 +13,7 @@ from kvnode.core.functions import Pairs, Problem, Reply, Simple
 from kvnode.core.functions.content import OK, SYNTAX, Refused, wrong_number
 from kvnode.fronts.common.asking import Known, Request
 from kvnode.protocol.redis.patterns import matches
+from kvnode.protocol.ring import hash_slot
 
 Args = Sequence[bytes]
 
@@ -168,3 +169,23 @@ def keep_settings(args: Args, budget: int | None) -> Request:
             reason = f"(possibly related to argument '{word}') - can't set immutable config"
             return Known(Problem(f"ERR CONFIG SET failed {reason}"))
     return Known(OK)
+
+
+def echo(args: Args) -> Request:
+    """ECHO."""
+    return Known(args[0])
+
+
+def asking(args: Args) -> Request:
+    """ASKING."""
+    return Known(OK)
+
+
+def no_redirect(args: Args) -> Request:
+    """CLIENT GETREDIR."""
+    return Known(-1)
+
+
+def keyslot(args: Args) -> Request:
+    """CLUSTER KEYSLOT."""
+    return Known(hash_slot(args[0]))

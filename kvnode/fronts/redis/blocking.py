@@ -21,7 +21,7 @@ from kvnode.core.functions.content import NO_ARRAY, WRONG_TYPE, Refused, Rows
 from kvnode.fronts.common.asking import Fan, Known, Request, Run, Then
 from kvnode.fronts.common.connection import Listener
 from kvnode.fronts.common.databases import in_database
-from kvnode.fronts.redis.functions import combining
+from kvnode.fronts.redis.functions.declared import FUNCTIONS
 from kvnode.fronts.redis.functions.numbers import real
 from kvnode.fronts.redis.keyed import request_of
 from kvnode.fronts.redis.table import SPECS
@@ -93,7 +93,7 @@ def _without_waiting(name: str, args: Args) -> Fan:
     assert isinstance(request, Fan)
     (run,) = request.runs
     keys = run.key, *run.more
-    combining.FUNCTIONS[run.function](keys, run.args, dict.fromkeys(keys, GONE))
+    FUNCTIONS.several[run.function](keys, run.args, dict.fromkeys(keys, GONE))
     _check_keys(keys)
     return request
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
-from kvnode.core.functions.content import Unordered
+from kvnode.core.functions.content import SYNTAX, Unordered
+from kvnode.fronts.common.asking import Known, Request
 from kvnode.fronts.redis.table import PARENTS as PARENTS
 from kvnode.fronts.redis.table import SPECS as SPECS
 from kvnode.fronts.redis.table import TOP as TOP
@@ -60,32 +61,38 @@ def help_of(parent: str) -> Reply:
 # ---- COMMAND -----------------------------------------------------------------------------------
 
 
-def describe(args: Sequence[bytes]) -> Reply:
-    """The reply to COMMAND and its subcommands."""
-    match [args[0].upper(), *args[1:]] if args else [b"INFO"]:
-        case [b"COUNT"]:
-            return len(TOP)
-        case [b"INFO", *names]:
-            return tuple(map(_told, names)) if names else _all()
-        case [b"DOCS", *names]:
-            chosen = [name.decode("latin-1").lower() for name in names] or list(TOP)
-            return Pairs(tuple((n.encode(), _docs(SPECS[n])) for n in chosen if n in SPECS))
-        case [b"LIST"]:
-            return tuple(name.encode() for name in SPECS)
-        case [b"LIST", filterby, by, pattern] if (filterby.upper(), by.upper()) == (
-            b"FILTERBY",
-            b"PATTERN",
-        ):
-            return tuple(n.encode() for n in SPECS if matches(pattern.lower(), n.encode()))
-        case [b"LIST", filterby, by, _] if (filterby.upper(), by.upper()) == (
-            b"FILTERBY",
-            b"MODULE",
-        ):
-            return ()
-        case [b"GETKEYS", *command]:
-            return _keys(command)
+def count(args: Sequence[bytes]) -> Request:
+    """COMMAND COUNT."""
+    return Known(len(TOP))
+
+
+def info(args: Sequence[bytes]) -> Request:
+    """COMMAND and COMMAND INFO."""
+    return Known(tuple(map(_told, args)) if args else _all())
+
+
+def docs(args: Sequence[bytes]) -> Request:
+    """COMMAND DOCS."""
+    chosen = [name.decode("latin-1").lower() for name in args] or list(TOP)
+    return Known(Pairs(tuple((n.encode(), _docs(SPECS[n])) for n in chosen if n in SPECS)))
+
+
+def names(args: Sequence[bytes]) -> Request:
+    """COMMAND LIST."""
+    match [word.lower() for word in args]:
+        case []:
+            return Known(tuple(name.encode() for name in SPECS))
+        case [b"filterby", b"pattern", pattern]:
+            return Known(tuple(n.encode() for n in SPECS if matches(pattern, n.encode())))
+        case [b"filterby", b"module", _]:
+            return Known(())
         case _:
-            return Problem("ERR syntax error")
+            return Known(SYNTAX)
+
+
+def getkeys(args: Sequence[bytes]) -> Request:
+    """COMMAND GETKEYS."""
+    return Known(_keys(args))
 
 
 def _all() -> Reply:

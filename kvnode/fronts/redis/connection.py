@@ -34,22 +34,23 @@ from kvnode.fronts.common.asking import (
     first_problem,
 )
 from kvnode.fronts.common.connection import TOO_LONG, Connection, Listener
-from kvnode.fronts.common.databases import flush, in_database
+from kvnode.fronts.common.databases import in_database
 from kvnode.fronts.common.pipeline import Packer
 from kvnode.fronts.common.usage import DELETING, OTHER_ERROR
 from kvnode.fronts.redis import answers, blocking, databases, pubsub, scans, xread
+from kvnode.fronts.redis import commands as described
 from kvnode.fronts.redis.census import Census
-from kvnode.fronts.redis.commands import TOP, Spec, describe, help_of, look_up
+from kvnode.fronts.redis.commands import TOP, Spec, help_of, look_up
 from kvnode.fronts.redis.functions.declared import FUNCTIONS, LOOKUPS
 from kvnode.fronts.redis.keyed import PLAIN, in_mode, request_of
 from kvnode.fronts.redis.modes import mode_in
 from kvnode.fronts.redis.resp import NULL_ARRAY, Command, Requests, pack, pack_pushes
 from kvnode.fronts.redis.scripts.requests import EVALSHA, ScriptCache, pack_only
-from kvnode.fronts.redis.table import Handler
+from kvnode.fronts.redis.table import ON_KEYS, Handler, code_in
 from kvnode.fronts.redis.transaction import transaction
 from kvnode.protocol.counts import UNKNOWN_COMMAND
 from kvnode.protocol.notifications import Push, Topic, Unsubscribe
-from kvnode.protocol.redis.databases import MARK, STORED, stored_key
+from kvnode.protocol.redis.databases import MARK, stored_key
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.types import MODES, STRONG
 
@@ -57,6 +58,8 @@ Args = Sequence[bytes]
 Better = Callable[[int], Problem | None]
 """Slot -> MOVED, if another node is the better one to ask."""
 
+STATELESS: dict[str, Callable[[Args], Request]] = code_in(answers, described, pubsub)
+OF_DATABASE: dict[str, Callable[[Args, int], Request]] = code_in(databases, scans)
 NAMES = {name.upper().encode(): name for name in TOP}
 ERROR_WORDS = frozenset(
     b"BUSY BUSYGROUP CLUSTERDOWN ERR EXECABORT LOADING NOAUTH NOGROUP NOPERM NOPROTO NOSCRIPT "
@@ -140,7 +143,7 @@ class RedisConnection(Connection):
         self._subscriptions: pubsub.Subscriptions | None = None
         """None unless it has a subscription, or is getting one."""
         self._requests = Requests()
-        self._commands: dict[str, Callable[[Args], Request]] = self._table(budget_of)
+        self._budget_of = budget_of
         self._begin_anew()
 
     def _begin_anew(self) -> None:
@@ -242,7 +245,6 @@ class RedisConnection(Connection):
     def release(self) -> None:
         """The connection is closed."""
         self._closing = True
-        self._commands.clear()
 
     def _refusal_text(self) -> bytes:
         return pack(TOO_LONG)
@@ -360,19 +362,29 @@ class RedisConnection(Connection):
 
     def _request(self, spec: Spec, command: Command) -> Request:
         """What a command asks of the node. Commands of the connection change its state here."""
+        try:
+            return self._dispatch(spec, command)
+        except Refused as refused:
+            return Known(refused.problem)
+
+    def _dispatch(self, spec: Spec, command: Command) -> Request:
         parent, _, word = spec.name.partition("|")
+        args = command[1 + bool(word) :]
+        request: Request
         match spec.handler:
-            case Handler.KEYS:
+            case handler if handler in ON_KEYS:
                 if parent in DELETING:
                     self.usage.deletes += len(command) - 2
                 request = request_of(spec, command[1:], next(self._seeds))
             case Handler.CONNECTION:
-                try:
-                    return self._commands[spec.name](command[1 + bool(word) :])
-                except Refused as refused:
-                    return Known(refused.problem)
+                request = getattr(self, spec.code)(args)
+                return request
             case Handler.SCRIPT:
-                request = self._scripts.request(spec.name, command[1 + bool(word) :])
+                request = getattr(self._scripts, spec.code)(args)
+            case Handler.STATELESS:
+                return STATELESS[spec.name](args)
+            case Handler.DATABASE:
+                return OF_DATABASE[spec.name](args, self.db)
             case Handler.BLOCKING:
                 return self._blocking(spec, command, waits=False)
             case Handler.NODE:
@@ -389,63 +401,11 @@ class RedisConnection(Connection):
             return lambda reply: b""
         return (EXEC_PACKERS if executes else PACKERS)[self.version]
 
-    def _table(self, budget_of: answers.BudgetOf) -> dict[str, Callable[[Args], Request]]:
-        """The commands of the connection itself."""
-        return {
-            **pubsub.COMMANDS,
-            "ping": answers.ping,
-            "echo": lambda args: Known(args[0]),
-            "quit": self._quit,
-            "reset": self._reset,
-            "hello": self._hello,
-            "auth": self._auth,
-            "select": self._select,
-            "multi": self._multi,
-            "exec": self._exec,
-            "discard": self._discard,
-            "watch": self._watch,
-            "unwatch": self._unwatch,
-            "client|id": lambda args: Known(self.number),
-            "client|getname": lambda args: Known(self.name or None),
-            "client|setname": self._set_name,
-            "client|setinfo": self._set_library,
-            "client|reply": self._reply,
-            "client|no-evict": answers.on_or_off,
-            "client|no-touch": answers.on_or_off,
-            "client|tracking": answers.tracking,
-            "client|getredir": lambda args: Known(-1),
-            "config|get": lambda args: answers.settings(args, budget_of(self.db)),
-            "config|set": lambda args: answers.keep_settings(args, budget_of(self.db)),
-            "command": lambda args: Known(describe((b"INFO",))),
-            "command|count": lambda args: Known(describe((b"COUNT",))),
-            "command|docs": lambda args: Known(describe((b"DOCS", *args))),
-            "command|info": lambda args: Known(describe((b"INFO", *args))),
-            "command|list": lambda args: Known(describe((b"LIST", *args))),
-            "command|getkeys": lambda args: Known(describe((b"GETKEYS", *args))),
-            "flushall": lambda args: self._flush(args, STORED),
-            "flushdb": lambda args: self._flush(args, self.db),
-            "scan": lambda args: scans.scan(args, self.db),
-            "keys": lambda args: scans.keys(args, self.db),
-            "dbsize": lambda args: scans.dbsize(args, self.db),
-            "randomkey": lambda args: scans.randomkey(args, self.db),
-            "copy": lambda args: in_mode(databases.copy(args, self.db), self.mode, reads=False),
-            "move": lambda args: in_mode(databases.move(args, self.db), self.mode, reads=False),
-            "kv.explain": lambda args: Ask(b"KV.EXPLAIN", (stored_key(self.db, args[0]),)),
-            "kv.siblings": lambda args: Ask(b"KV.SIBLINGS", (stored_key(self.db, args[0]),)),
-            "function|flush": answers.flush_functions,
-            "function|list": answers.list_functions,
-            "info": self._info,
-            "memory|usage": lambda args: databases.memory_usage(args, self.db),
-            "cluster|keyslot": lambda args: Known(hash_slot(args[0])),
-            "cluster|countkeysinslot": lambda args: scans.count_in_slot(args, self.db),
-            "cluster|slots": lambda args: self._follow(b"SLOTS"),
-            "cluster|shards": lambda args: self._follow(b"SHARDS"),
-            "readonly": lambda args: self._read(anywhere=True),
-            "readwrite": lambda args: self._read(anywhere=False),
-            "asking": lambda args: Known(OK),
-            "kv.mode": self._mode,
-            "kv.order": self._order,
-        }
+    def _copy(self, args: Args) -> Request:
+        return in_mode(databases.copy(args, self.db), self.mode, reads=False)
+
+    def _move(self, args: Args) -> Request:
+        return in_mode(databases.move(args, self.db), self.mode, reads=False)
 
     # ---- the protocol and who speaks it --------------------------------------------------------
 
@@ -501,6 +461,12 @@ class RedisConnection(Connection):
         self.db = databases.database_in(args[0])
         return Known(OK)
 
+    def _own_id(self, args: Args) -> Request:
+        return Known(self.number)
+
+    def _own_name(self, args: Args) -> Request:
+        return Known(self.name or None)
+
     def _set_name(self, args: Args) -> Request:
         answers.check_name(args[0], "Client names")
         self.name = args[0]
@@ -536,15 +502,25 @@ class RedisConnection(Connection):
         self._follows = True
         return Ask(b"CLUSTER", (word,))
 
-    def _flush(self, args: Args, db: int) -> Request:
-        """FLUSHALL and FLUSHDB [ASYNC|SYNC]: it has ended when it answers, in any case."""
-        if len(args) > 1 or (args and args[0].upper() not in {b"ASYNC", b"SYNC"}):
-            return Known(SYNTAX)
-        return flush(db)
+    def _slots(self, args: Args) -> Request:
+        return self._follow(b"SLOTS")
 
-    def _read(self, *, anywhere: bool) -> Request:
-        self._reads_anywhere = anywhere
+    def _shards(self, args: Args) -> Request:
+        return self._follow(b"SHARDS")
+
+    def _readonly(self, args: Args) -> Request:
+        self._reads_anywhere = True
         return Known(OK)
+
+    def _readwrite(self, args: Args) -> Request:
+        self._reads_anywhere = False
+        return Known(OK)
+
+    def _settings(self, args: Args) -> Request:
+        return answers.settings(args, self._budget_of(self.db))
+
+    def _keep_settings(self, args: Args) -> Request:
+        return answers.keep_settings(args, self._budget_of(self.db))
 
     def _mode(self, args: Args) -> Request:
         """KV.MODE [eventual|quorum|strong [R count] [W count]]."""

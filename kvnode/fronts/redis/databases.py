@@ -1,4 +1,4 @@
-"""Redis commands that name a database, or need a key's own name: MOVE, COPY and MEMORY USAGE.
+"""Redis commands that name a database, or need a key's own name: MOVE, COPY, FLUSHDB and the like.
 
 Promises: each maps its keys to stored keys itself. Never: passes through `in_database`.
 """
@@ -11,8 +11,9 @@ from kvnode import config
 from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.content import SYNTAX, Refused
 from kvnode.core.functions.integers import integer
-from kvnode.fronts.common.asking import Fan, Known, Order, Request, Run
-from kvnode.protocol.redis.databases import stored_key
+from kvnode.fronts.common.asking import Ask, Fan, Known, Order, Request, Run
+from kvnode.fronts.common.databases import flush
+from kvnode.protocol.redis.databases import STORED, stored_key
 
 Args = Sequence[bytes]
 
@@ -76,3 +77,25 @@ def move(args: Args, db: int) -> Request:
 
     run = Run(stored_key(db, args[0]), b"RENAMENX", more=(stored_key(target, args[0]),))
     return Fan((run,), moved, Order.AT_ONCE)
+
+
+def flushdb(args: Args, db: int) -> Request:
+    """FLUSHDB [ASYNC|SYNC]: it has ended when it answers, in any case."""
+    if len(args) > 1 or (args and args[0].upper() not in {b"ASYNC", b"SYNC"}):
+        return Known(SYNTAX)
+    return flush(db)
+
+
+def flushall(args: Args, db: int) -> Request:
+    """FLUSHALL."""
+    return flushdb(args, STORED)
+
+
+def explain(args: Args, db: int) -> Request:
+    """KV.EXPLAIN."""
+    return Ask(b"KV.EXPLAIN", (stored_key(db, args[0]),))
+
+
+def siblings(args: Args, db: int) -> Request:
+    """KV.SIBLINGS."""
+    return Ask(b"KV.SIBLINGS", (stored_key(db, args[0]),))

@@ -106,9 +106,7 @@ class GuardedRedis(RedisConnection, Guarded):
         spec = look_up(command)
         if not isinstance(spec, Spec):
             return spec
-        if self.login.permits(
-            spec.name, partial(command_in_scope, spec, command, self.db, self._commands)
-        ):
+        if self.login.permits(spec.name, partial(command_in_scope, spec, command, self.db)):
             return None
         if who.scope is not None:
             return Problem(

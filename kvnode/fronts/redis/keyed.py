@@ -6,6 +6,7 @@ moment. Never: promises that in a weaker mode: there each key goes by itself.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Sequence
 
 from kvnode import config
@@ -26,10 +27,10 @@ from kvnode.fronts.common.asking import (
     problem_among,
 )
 from kvnode.fronts.redis.commands import TOP, Spec
-from kvnode.fronts.redis.functions import combining
 from kvnode.fronts.redis.functions.collection import at_least
 from kvnode.fronts.redis.functions.declared import FUNCTIONS
 from kvnode.fronts.redis.functions.lcs import NOT_STRINGS, lcs
+from kvnode.fronts.redis.table import Handler, code_in
 from kvnode.protocol.types import STRONG
 
 Args = Sequence[bytes]
@@ -43,16 +44,23 @@ def request_of(spec: Spec, args: Args, seed: int) -> Request:
     """
     name = spec.name.upper().encode()
     try:
-        if name in SPECIAL:
-            return SPECIAL[name](args)
-        if name in combining.FUNCTIONS:
+        if spec.handler is Handler.KEYED:
+            return _REQUESTS[spec.name](args)
+        if spec.owner == "combining":
             return _combining(spec, name, args)
-        if name.startswith(b"OBJECT|"):
-            return Run(args[1], b"OBJECT", (args[0],))
     except Refused as refused:
         return Known(refused.problem)
+    if spec.handler is Handler.SEVERAL:
+        return _across(name, args)
+    if spec.last < 0:
+        return _counting(name, args)
     seeded = (b"%d" % seed,) if "random" in spec.flags else ()
-    return Run(args[0], name, (*seeded, *args[1:]))
+    return Run(args[spec.first - 1], name, (*seeded, *args[spec.first :]))
+
+
+def describe(args: Args) -> Request:
+    """OBJECT: one function has all subcommands."""
+    return Run(args[1], b"OBJECT", (args[0],))
 
 
 # ---- several keys ------------------------------------------------------------------------------
@@ -68,9 +76,9 @@ def _deleted(replies: Sequence[Reply]) -> Reply:
     return problem_among(replies) or _total(replies)
 
 
-def _counting(function: bytes) -> Callable[[Args], Request]:
+def _counting(function: bytes, args: Args) -> Request:
     join = _total if function in FUNCTIONS.reads else _deleted
-    return lambda args: Fan(tuple(Run(key, function) for key in args), join, Order.AT_ONCE)
+    return Fan(tuple(Run(key, function) for key in args), join, Order.AT_ONCE)
 
 
 def _values(replies: Sequence[Reply]) -> Reply:
@@ -147,7 +155,7 @@ def _combining(spec: Spec, function: bytes, args: Args) -> Request:
     def join(replies: Sequence[Reply]) -> Reply:
         held = dict(zip(keys, map(builtin.content_in, replies), strict=True))
         try:
-            return first_problem(replies) or combining.FUNCTIONS[function](keys, rest, held)[0]
+            return first_problem(replies) or FUNCTIONS.several[function](keys, rest, held)[0]
         except Refused as refused:
             return refused.problem
 
@@ -167,26 +175,14 @@ def _check_key_count(spec: Spec, args: Args) -> None:
         raise Refused(TOO_FEW_KEYS if spec.name == "sintercard" else SYNTAX)
 
 
-SPECIAL: dict[bytes, Callable[[Args], Request]] = {
-    b"DEL": _counting(b"DEL"),
-    b"UNLINK": _counting(b"UNLINK"),
-    b"EXISTS": _counting(b"EXISTS"),
-    b"TOUCH": _counting(b"TOUCH"),
-    b"MGET": mget,
-    b"MSET": mset,
-    b"MSETNX": msetnx,
-    b"LCS": compare,
-    b"RENAME": lambda args: _across(b"RENAME", args),
-    b"RENAMENX": lambda args: _across(b"RENAMENX", args),
-}
-"""Commands that are more than one run, or none."""
+_REQUESTS: dict[str, Callable[[Args], Request]] = code_in(sys.modules[__name__])
 
 PLAIN = {
     spelled: spec
     for name, spec in TOP.items()
     for spelled in (name.encode(), name.upper().encode())
-    if name.upper().encode() in FUNCTIONS.single and name.upper().encode() not in SPECIAL
-    if name != "object" and "random" not in spec.flags
+    if spec.handler in (Handler.FUNCTION, Handler.PAGED)
+    if spec.last == 1 and "random" not in spec.flags
 }
 """Commands that are one function of one key and their arguments, as clients spell them."""
 

@@ -7,7 +7,7 @@ ends it. Never: confirms a subscription before the node has (`core/notifications
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 
 from kvnode import config
@@ -82,21 +82,26 @@ def _numsub(kind: TopicKind, args: Args) -> Request:
     return Then(CountSubscribers(tuple(Topic(kind, name) for name in args)), with_names)
 
 
-def _numpat(args: Args) -> Request:
+def numpat(args: Args) -> Request:
+    """PUBSUB NUMPAT."""
     patterns = ListTopics(TopicKind.PATTERN)
     return Then(patterns, lambda names: Known(len(names) if isinstance(names, tuple) else names))
 
 
-COMMANDS: dict[str, Callable[[Args], Request]] = {
-    "publish": lambda args: Publish(publication(args, sharded=False)),
-    "spublish": lambda args: Publish(publication(args, sharded=True)),
-    "pubsub|channels": partial(_channels, TopicKind.CHANNEL),
-    "pubsub|shardchannels": partial(_channels, TopicKind.SHARD),
-    "pubsub|numsub": partial(_numsub, TopicKind.CHANNEL),
-    "pubsub|shardnumsub": partial(_numsub, TopicKind.SHARD),
-    "pubsub|numpat": _numpat,
-}
-"""Those that need no state of the connection. Each may raise `Refused`."""
+def publish(args: Args) -> Request:
+    """PUBLISH."""
+    return Publish(publication(args, sharded=False))
+
+
+def spublish(args: Args) -> Request:
+    """SPUBLISH."""
+    return Publish(publication(args, sharded=True))
+
+
+channels = partial(_channels, TopicKind.CHANNEL)
+shardchannels = partial(_channels, TopicKind.SHARD)
+numsub = partial(_numsub, TopicKind.CHANNEL)
+shardnumsub = partial(_numsub, TopicKind.SHARD)
 
 
 def _pack_push(items: tuple[Reply, ...], version: int) -> bytes:

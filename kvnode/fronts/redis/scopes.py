@@ -1,12 +1,11 @@
 """Which Redis commands stay within a scope.
 
-Promises: a command whose row has keys needs the connection's database, into which `in_database` maps them.
-Any other command, and one that the connection handles itself, needs a rule here. Never: allows one without.
+Promises: the row of a command names its rule. Never: allows a command whose row names none.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TypeAlias
 
@@ -59,42 +58,23 @@ def _all_channels(scope: Scope, args: Args, db: int) -> bool:
     return all(map(scope.has_channel, args))
 
 
-_WITHOUT_DATA = """
-    ping echo quit reset hello auth time wait readonly readwrite asking multi exec discard unwatch
-    unsubscribe punsubscribe sunsubscribe kv.mode kv.order kv.story script|load script|exists
-    client|id client|getname client|setname client|setinfo client|info client|no-evict
-    client|no-touch client|reply client|tracking client|getredir config|get function|list
-    command command|count command|docs command|info command|list command|getkeys
-    cluster|slots cluster|shards cluster|nodes cluster|info cluster|keyslot cluster|myid
-"""
-_DECLARED: dict[str, ScopeRule] = {
-    _WITHOUT_DATA: lambda scope, args, db: True,
-    "randomkey keys scan dbsize flushdb cluster|countkeysinslot": _in_database,
-    "watch memory|usage kv.explain kv.siblings": _in_database,
+RULES: dict[str, ScopeRule] = {
+    "-": lambda scope, args, db: False,
+    "any": lambda scope, args, db: True,
+    "db": _in_database,
     "select": _select,
     "move": partial(_between_databases, databases.move),
     "copy": partial(_between_databases, databases.copy),
-    "publish spublish pubsub|channels pubsub|shardchannels": _first_channel,
-    "subscribe psubscribe ssubscribe pubsub|numsub pubsub|shardnumsub": _all_channels,
+    "channel": _first_channel,
+    "channels": _all_channels,
     "info": lambda scope, args, db: b"keyspace" not in map(bytes.lower, args),
 }
-RULES = {name: rule for names, rule in _DECLARED.items() for name in names.split()}
 
 
-def rule_of(spec: Spec, of_connection: Container[str]) -> ScopeRule | None:
-    """The rule of a command. `of_connection`: the commands that do not pass through `in_database`."""
-    if spec.name in RULES or spec.name in of_connection:
-        return RULES.get(spec.name)
-    return _in_database if spec.has_keys else None
-
-
-def command_in_scope(
-    spec: Spec, command: Args, db: int, of_connection: Container[str], scope: Scope
-) -> bool:
+def command_in_scope(spec: Spec, command: Args, db: int, scope: Scope) -> bool:
     """Whether a command stays within a scope."""
-    rule = rule_of(spec, of_connection)
     try:
-        return rule is not None and rule(scope, command[1 + ("|" in spec.name) :], db)
+        return RULES[spec.scope](scope, command[1 + ("|" in spec.name) :], db)
     except Refused:
         return False
 

@@ -11,10 +11,9 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from kvnode import config
-from kvnode.core.functions.content import SYNTAX, Content, Function, Outcome, Problem, Refused
+from kvnode.core.functions.content import SYNTAX, Content, Outcome, Problem, Refused
 from kvnode.core.functions.integers import integer
 from kvnode.fronts.redis.functions.strings import string
-from kvnode.fronts.redis.table import commands
 
 REDIS_BITS_MAX = 1 << 32
 BAD_OFFSET = Problem("ERR bit offset is not an integer or out of range")
@@ -191,15 +190,3 @@ def bitfield_ro(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     if any(operation.verb != b"GET" for operation in _field_operations(args)):
         raise Refused(ONLY_GET)
     return bitfield(content, args, now)
-
-
-FUNCTIONS: dict[bytes, Function] = commands(
-    {
-        "getbit": getbit,
-        "setbit": setbit,
-        "bitcount": bitcount,
-        "bitpos": bitpos,
-        "bitfield": bitfield,
-        "bitfield_ro": bitfield_ro,
-    }
-)

@@ -234,25 +234,17 @@ def zrangestore(keys: Args, args: Args, held: Held) -> tuple[Reply, Changes]:
     return _stored(keys[0], held, ZSET, found)
 
 
-FUNCTIONS: dict[bytes, Command] = {
-    b"LMOVE": lmove,
-    b"RPOPLPUSH": lmove,
-    b"LMPOP": _pop_first(ranked=False),
-    b"SMOVE": smove,
-    b"SUNION": _of_sets(UNION),
-    b"SINTER": _of_sets(INTER),
-    b"SDIFF": _of_sets(DIFF),
-    b"SUNIONSTORE": _of_sets(UNION, stores=True),
-    b"SINTERSTORE": _of_sets(INTER, stores=True),
-    b"SDIFFSTORE": _of_sets(DIFF, stores=True),
-    b"SINTERCARD": sintercard,
-    b"ZMPOP": _pop_first(ranked=True),
-    b"ZUNION": _of_zsets(UNION),
-    b"ZINTER": _of_zsets(INTER),
-    b"ZDIFF": _of_zsets(DIFF),
-    b"ZUNIONSTORE": _of_zsets(UNION, stores=True),
-    b"ZINTERSTORE": _of_zsets(INTER, stores=True),
-    b"ZDIFFSTORE": _of_zsets(DIFF, stores=True),
-    b"ZINTERCARD": zintercard,
-    b"ZRANGESTORE": zrangestore,
-}
+lmpop = _pop_first(ranked=False)
+sunion = _of_sets(UNION)
+sinter = _of_sets(INTER)
+sdiff = _of_sets(DIFF)
+sunionstore = _of_sets(UNION, stores=True)
+sinterstore = _of_sets(INTER, stores=True)
+sdiffstore = _of_sets(DIFF, stores=True)
+zmpop = _pop_first(ranked=True)
+zunion = _of_zsets(UNION)
+zinter = _of_zsets(INTER)
+zdiff = _of_zsets(DIFF)
+zunionstore = _of_zsets(UNION, stores=True)
+zinterstore = _of_zsets(INTER, stores=True)
+zdiffstore = _of_zsets(DIFF, stores=True)

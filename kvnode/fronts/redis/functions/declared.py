@@ -6,8 +6,10 @@ Promises: whether a command only reads follows from its row in the table. Never:
 from __future__ import annotations
 
 from collections.abc import Sequence
+from types import ModuleType
 
-from kvnode.core.functions.content import table
+from kvnode.core.functions import builtin
+from kvnode.core.functions.content import Function, table
 from kvnode.core.functions.registry import Functions, FunctionSet, always
 from kvnode.fronts.redis.functions import (
     bits,
@@ -23,20 +25,34 @@ from kvnode.fronts.redis.functions import (
     strings,
     zsets,
 )
-from kvnode.fronts.redis.table import SPECS
+from kvnode.fronts.redis.table import SPECS, code_in
 from kvnode.protocol.redis.kinds import LIST, SET, ZSET
 from kvnode.protocol.types import HASH
 
-_STEPS = {
-    **strings.FUNCTIONS,
-    **bits.FUNCTIONS,
-    **expiry.FUNCTIONS,
-    **keys.FUNCTIONS,
-    **hashes.FUNCTIONS,
-    **lists.FUNCTIONS,
-    **sets.FUNCTIONS,
-    **zsets.FUNCTIONS,
-}
+
+def _of_one_key(*modules: ModuleType) -> dict[bytes, Function]:
+    """The functions that rows name in these modules, each in its frame, with arguments counted as
+    its row says. One with the flag `random` gets a seed before them.
+    """
+    rows = []
+    for name, function in code_in(*modules).items():
+        spec = SPECS[name]
+        least = abs(spec.arity) - 1 - spec.first + ("random" in spec.flags)
+        most = least if spec.arity > 0 or spec.last < 0 else None
+        if name.upper().encode() not in builtin.SINGLE:
+            rows.append((name.upper().encode(), function, least, most))
+    return table(*rows)
+
+
+_STEPS = _of_one_key(builtin, strings, bits, expiry, keys, hashes, lists, sets, zsets)
+_PAGED = _of_one_key(streams)
+_SEVERAL = {name.upper().encode(): code for name, code in code_in(combining, moves).items()}
+
+# What the code of other rows asks of the node.
+_STEPS |= table((b"OBJECT", keys.describe, 1, 1))
+_PAGED |= table((b"kv:size", keys.size, 0, 0), (streams.READ_AFTER, streams.read_after, 2, 2))
+_SEVERAL |= {b"COPY": moves.copy, b"MSETNX": moves.msetnx, b"LCS": lcs.lcs_under_locks}
+
 _READONLY = {name.upper().encode() for name, spec in SPECS.items() if "readonly" in spec.flags}
 _GROUPS = {"hash": HASH, "list": LIST, "set": SET, "sorted-set": ZSET}
 _KINDS = {
@@ -58,10 +74,10 @@ def _is_plain_set(args: Sequence[bytes]) -> bool:
 
 DECLARED = FunctionSet(
     steps=_STEPS,
-    several=moves.FUNCTIONS | combining.FUNCTIONS | {b"LCS": lcs.lcs_under_locks},
-    reads=(_READONLY & {*_STEPS, *streams.FUNCTIONS}) | {b"OBJECT", b"kv:size", streams.READ_AFTER},
+    several=_SEVERAL,
+    reads=(_READONLY & {*_STEPS, *_PAGED}) | {b"OBJECT", b"kv:size", streams.READ_AFTER},
     blind={b"SET": _is_plain_set, b"SETEX": always, b"PSETEX": always, b"UNLINK": always},
-    paged=streams.FUNCTIONS | table((b"kv:size", keys.size, 0, 0)),
+    paged=_PAGED,
     unpacked=_KINDS,
     on_content=_STEPS,
     valueless=_WITHOUT_VALUE,

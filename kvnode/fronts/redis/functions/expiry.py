@@ -10,7 +10,6 @@ from collections.abc import Sequence
 
 from kvnode.core.functions.content import SYNTAX, Content, Function, Outcome, Problem, Refused
 from kvnode.core.functions.integers import INT_MAX, INT_MIN, integer
-from kvnode.fronts.redis.table import commands
 
 UNITS = {b"EX": (1000, True), b"PX": (1, True), b"EXAT": (1000, False), b"PXAT": (1, False)}
 """Option -> milliseconds in its unit, and whether it counts from now."""
@@ -132,16 +131,11 @@ def persist(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     return Outcome(1, content._replace(expires_at=0))
 
 
-FUNCTIONS: dict[bytes, Function] = commands(
-    {
-        "expire": _expire("expire", 1000, relative=True),
-        "pexpire": _expire("pexpire", 1, relative=True),
-        "expireat": _expire("expireat", 1000, relative=False),
-        "pexpireat": _expire("pexpireat", 1, relative=False),
-        "ttl": _left(1000, relative=True),
-        "pttl": _left(1, relative=True),
-        "expiretime": _left(1000, relative=False),
-        "pexpiretime": _left(1, relative=False),
-        "persist": persist,
-    }
-)
+expire = _expire("expire", 1000, relative=True)
+pexpire = _expire("pexpire", 1, relative=True)
+expireat = _expire("expireat", 1000, relative=False)
+pexpireat = _expire("pexpireat", 1, relative=False)
+ttl = _left(1000, relative=True)
+pttl = _left(1, relative=True)
+expiretime = _left(1000, relative=False)
+pexpiretime = _left(1, relative=False)

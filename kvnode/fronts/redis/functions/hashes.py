@@ -13,7 +13,6 @@ from kvnode.core.functions.content import (
     HASH,
     OK,
     Content,
-    Function,
     Outcome,
     Pairs,
     Problem,
@@ -35,7 +34,6 @@ from kvnode.fronts.redis.functions.collection import (
     without,
 )
 from kvnode.fronts.redis.functions.numbers import added, real, real_sum
-from kvnode.fronts.redis.table import commands
 
 NOT_AN_INTEGER = Problem("ERR hash value is not an integer")
 NOT_A_FLOAT = Problem("ERR hash value is not a float")
@@ -161,25 +159,3 @@ def hincrbyfloat(content: Content, args: Sequence[bytes], now: int) -> Outcome:
         raise Refused(INFINITE)
     total = real_sum(real(fields(content).get(args[0], b"0"), NOT_A_FLOAT), amount)
     return Outcome(total, _set(content, (args[0], total))[1])
-
-
-FUNCTIONS: dict[bytes, Function] = commands(
-    {
-        "hget": hget,
-        "hmget": hmget,
-        "hgetall": hgetall,
-        "hkeys": hkeys,
-        "hvals": hvals,
-        "hlen": hlen,
-        "hexists": hexists,
-        "hstrlen": hstrlen,
-        "hscan": hscan,
-        "hrandfield": hrandfield,
-        "hset": hset,
-        "hmset": hmset,
-        "hsetnx": hsetnx,
-        "hdel": hdel,
-        "hincrby": hincrby,
-        "hincrbyfloat": hincrbyfloat,
-    }
-)

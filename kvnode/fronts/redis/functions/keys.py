@@ -8,16 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvnode.core.functions.builtin import delete
 from kvnode.core.functions.content import (
     HASH,
     Content,
-    Function,
     Outcome,
     Problem,
     Refused,
     Simple,
-    table,
 )
 from kvnode.core.functions.integers import is_integer
 from kvnode.core.functions.paged.entries import paged_in
@@ -96,12 +93,3 @@ def _encoding(content: Content, value: bytes) -> bytes:
     if is_integer(value):
         return b"int"
     return b"embstr" if len(value) <= EMBEDDED_BYTES else b"raw"
-
-
-FUNCTIONS: dict[bytes, Function] = table(
-    (b"UNLINK", delete, 0, 0),
-    (b"EXISTS", exists, 0, 0),
-    (b"TOUCH", exists, 0, 0),
-    (b"TYPE", type_of, 0, 0),
-    (b"OBJECT", describe, 1, 1),
-)

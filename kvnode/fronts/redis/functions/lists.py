@@ -23,7 +23,6 @@ from kvnode.core.functions.content import (
 from kvnode.core.functions.integers import integer
 from kvnode.core.functions.paged.views import PagedList
 from kvnode.fronts.redis.functions.collection import at_least, holding, signed, span, unpacked
-from kvnode.fronts.redis.table import commands
 from kvnode.protocol.redis.kinds import LIST
 
 SEARCH_STEP_MAX, NEAR_PLACES = 16_384, 64
@@ -199,21 +198,9 @@ def lrem(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     return Outcome(removed, holding(content, LIST, held) if removed else None)
 
 
-FUNCTIONS: dict[bytes, Function] = commands(
-    {
-        "llen": llen,
-        "lindex": lindex,
-        "lrange": lrange,
-        "lpos": lpos,
-        "lpush": _push(left=True, creates=True),
-        "rpush": _push(left=False, creates=True),
-        "lpushx": _push(left=True, creates=False),
-        "rpushx": _push(left=False, creates=False),
-        "lpop": _pop("lpop", left=True),
-        "rpop": _pop("rpop", left=False),
-        "lset": lset,
-        "linsert": linsert,
-        "ltrim": ltrim,
-        "lrem": lrem,
-    }
-)
+lpush = _push(left=True, creates=True)
+rpush = _push(left=False, creates=True)
+lpushx = _push(left=True, creates=False)
+rpushx = _push(left=False, creates=False)
+lpop = _pop("lpop", left=True)
+rpop = _pop("rpop", left=False)

@@ -56,9 +56,5 @@ def msetnx(
     return 1, dict(zip(keys, map(Content, args), strict=True))
 
 
-FUNCTIONS: dict[bytes, Command] = {
-    b"RENAME": _rename(OK, replaces=True),
-    b"RENAMENX": _rename(1, replaces=False),
-    b"COPY": copy,
-    b"MSETNX": msetnx,
-}
+rename = _rename(OK, replaces=True)
+renamenx = _rename(1, replaces=False)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvnode.core.functions.content import SYNTAX, Content, Function, Outcome, Refused, Unordered
+from kvnode.core.functions.content import SYNTAX, Content, Outcome, Refused, Unordered
 from kvnode.fronts.redis.functions.collection import (
     Named,
     at_least,
@@ -19,7 +19,6 @@ from kvnode.fronts.redis.functions.collection import (
     whole,
     without,
 )
-from kvnode.fronts.redis.table import commands
 from kvnode.protocol.redis.kinds import SET
 
 
@@ -85,18 +84,3 @@ def spop(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     found = picked(members(content), count, args[0], now)
     reply = Unordered(tuple(found)) if args[1:] else next(iter(found), None)
     return Outcome(reply, srem(content, found, now).content)
-
-
-FUNCTIONS: dict[bytes, Function] = commands(
-    {
-        "scard": scard,
-        "smembers": smembers,
-        "sismember": sismember,
-        "smismember": smismember,
-        "sscan": sscan,
-        "srandmember": srandmember,
-        "sadd": sadd,
-        "srem": srem,
-        "spop": spop,
-    }
-)

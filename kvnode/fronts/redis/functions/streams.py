@@ -25,7 +25,6 @@ from kvnode.core.functions.content import (
     Problem,
     Refused,
     Reply,
-    table,
     wrong_number,
 )
 from kvnode.core.functions.integers import integer
@@ -33,7 +32,6 @@ from kvnode.core.functions.paged.entries import Paged, paged_in
 from kvnode.core.functions.paged.parts import with_entries
 from kvnode.core.functions.paged.tree import each_of
 from kvnode.core.functions.paged.views import empty
-from kvnode.fronts.redis.table import commands
 from kvnode.protocol.redis.kinds import HEAD, STREAM, STREAM_ID_BYTES
 from kvnode.protocol.redis.pages import unpack_leaf
 
@@ -274,13 +272,5 @@ def xdel(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     return Outcome(len(found), stream.within(content) if found else None)
 
 
-FUNCTIONS: dict[bytes, Function] = table((READ_AFTER, read_after, 2, 2)) | commands(
-    {
-        "xlen": xlen,
-        "xrange": _range(1),
-        "xrevrange": _range(-1),
-        "xadd": xadd,
-        "xtrim": xtrim,
-        "xdel": xdel,
-    }
-)
+xrange = _range(1)
+xrevrange = _range(-1)

@@ -18,7 +18,6 @@ from kvnode.core.functions.content import (
     TOO_LARGE,
     WRONG_TYPE,
     Content,
-    Function,
     Outcome,
     Problem,
     Refused,
@@ -26,7 +25,6 @@ from kvnode.core.functions.content import (
 from kvnode.core.functions.integers import INT_MIN, integer
 from kvnode.fronts.redis.functions.expiry import UNITS, chosen_expiry, options
 from kvnode.fronts.redis.functions.numbers import added, real, real_sum
-from kvnode.fronts.redis.table import commands
 
 SET_OPTIONS = frozenset({b"NX", b"XX", b"GET", b"KEEPTTL", *UNITS})
 GETEX_OPTIONS = frozenset({b"PERSIST", *UNITS})
@@ -173,26 +171,3 @@ def incrbyfloat(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     value = string(content)
     total = real_sum(real(b"0" if value is None else value), real(args[0]))
     return Outcome(total, content._replace(value=total))
-
-
-FUNCTIONS: dict[bytes, Function] = commands(
-    {
-        "strlen": strlen,
-        "getrange": getrange,
-        "substr": getrange,
-        "set": set_value,
-        "setnx": setnx,
-        "setex": setex,
-        "psetex": psetex,
-        "getset": getset,
-        "getdel": getdel,
-        "getex": getex,
-        "append": append,
-        "setrange": setrange,
-        "incr": incr,
-        "decr": decr,
-        "incrby": incrby,
-        "decrby": decrby,
-        "incrbyfloat": incrbyfloat,
-    }
-)

@@ -37,7 +37,6 @@ from kvnode.fronts.redis.functions.collection import (
 )
 from kvnode.fronts.redis.functions.numbers import double, double_text
 from kvnode.fronts.redis.functions.ranking import Ranking, at_ranks, ranking_of
-from kvnode.fronts.redis.table import commands
 from kvnode.protocol.redis.kinds import ZSET
 
 Scores = dict[bytes, float]
@@ -289,30 +288,18 @@ def _pop(*, lowest: bool) -> Function:
     return pop
 
 
-FUNCTIONS: dict[bytes, Function] = commands(
-    {
-        "zcard": zcard,
-        "zscore": zscore,
-        "zmscore": zmscore,
-        "zrank": _rank("zrank", 1),
-        "zrevrank": _rank("zrevrank", -1),
-        "zscan": zscan,
-        "zrandmember": zrandmember,
-        "zcount": _count(BYSCORE),
-        "zlexcount": _count(BYLEX),
-        "zrange": _range(),
-        "zrevrange": _range(BYRANK, backwards=True),
-        "zrangebyscore": _range(BYSCORE),
-        "zrevrangebyscore": _range(BYSCORE, backwards=True),
-        "zrangebylex": _range(BYLEX),
-        "zrevrangebylex": _range(BYLEX, backwards=True),
-        "zadd": zadd,
-        "zincrby": zincrby,
-        "zrem": zrem,
-        "zremrangebyrank": _remove_range(BYRANK),
-        "zremrangebyscore": _remove_range(BYSCORE),
-        "zremrangebylex": _remove_range(BYLEX),
-        "zpopmin": _pop(lowest=True),
-        "zpopmax": _pop(lowest=False),
-    }
-)
+zrank = _rank("zrank", 1)
+zrevrank = _rank("zrevrank", -1)
+zcount = _count(BYSCORE)
+zlexcount = _count(BYLEX)
+zrange = _range()
+zrevrange = _range(BYRANK, backwards=True)
+zrangebyscore = _range(BYSCORE)
+zrevrangebyscore = _range(BYSCORE, backwards=True)
+zrangebylex = _range(BYLEX)
+zrevrangebylex = _range(BYLEX, backwards=True)
+zremrangebyrank = _remove_range(BYRANK)
+zremrangebyscore = _remove_range(BYSCORE)
+zremrangebylex = _remove_range(BYLEX)
+zpopmin = _pop(lowest=True)
+zpopmax = _pop(lowest=False)

@@ -22,7 +22,7 @@ from kvnode.fronts.redis.commands import Spec, look_up
 from kvnode.fronts.redis.databases import SAME_OBJECT
 from kvnode.fronts.redis.functions.declared import FUNCTIONS
 from kvnode.fronts.redis.keyed import PLAIN, request_of
-from kvnode.fronts.redis.table import Handler
+from kvnode.fronts.redis.table import ON_KEYS, Handler
 from kvnode.fronts.redis.unsupported import allowed_in_scripts_of_redis
 from kvnode.fronts.redis.xread import StreamRead
 from kvnode.protocol.notifications import Publication, Topic, total_size_problem
@@ -152,7 +152,7 @@ class ScriptKeys:
                 same = args[0] == args[1]
                 run = Run(args[0], b"COPY", tuple(args[2:]), more=(args[1],))
                 return Known(SAME_OBJECT) if same else run
-            case _ if spec.handler is Handler.KEYS:
+            case _ if spec.handler in ON_KEYS:
                 self._shared.seed += 1
                 return request_of(spec, args, self._shared.seed)
             case _:

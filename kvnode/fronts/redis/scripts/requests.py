@@ -52,26 +52,26 @@ class ScriptCache:
         self._sources: OrderedDict[bytes, bytes] = OrderedDict()
         """SHA-1 -> source; the one that was used last is the last."""
         self._bytes = 0
-        self.commands: dict[str, Callable[[Args], Request]] = {
-            "eval": lambda args: self._eval(args, WRITES),
-            "eval_ro": lambda args: self._eval(args, READS_ONLY),
-            "evalsha": lambda args: self._evalsha(args, WRITES),
-            "evalsha_ro": lambda args: self._evalsha(args, READS_ONLY),
-            "script|load": lambda args: self._eval((args[0], b"0"), COMPILES),
-            "script|exists": lambda args: Known(
-                tuple(int(sha.lower() in self._sources) for sha in args)
-            ),
-            "script|flush": self._flush,
-            "script|kill": lambda args: Known(NOT_BUSY),
-        }
-        """Each takes the words behind its name, and may raise `Refused`."""
 
-    def request(self, name: str, args: Args) -> Request:
-        """What one of `commands` asks of the node."""
-        try:
-            return self.commands[name](args)
-        except Refused as refused:
-            return Known(refused.problem)
+    def by_source_ro(self, args: Args) -> Request:
+        """EVAL_RO."""
+        return self.by_source(args, READS_ONLY)
+
+    def by_sha_ro(self, args: Args) -> Request:
+        """EVALSHA_RO."""
+        return self.by_sha(args, READS_ONLY)
+
+    def load(self, args: Args) -> Request:
+        """SCRIPT LOAD."""
+        return self.by_source((args[0], b"0"), COMPILES)
+
+    def exists(self, args: Args) -> Request:
+        """SCRIPT EXISTS."""
+        return Known(tuple(int(sha.lower() in self._sources) for sha in args))
+
+    def kill(self, args: Args) -> Request:
+        """SCRIPT KILL."""
+        return Known(NOT_BUSY)
 
     def of_one_key(self, command: Args) -> Together | None:
         """What a known script with one key asks in database 0; None for any other EVALSHA."""
@@ -86,7 +86,8 @@ class ScriptCache:
     def __len__(self) -> int:
         return len(self._sources)
 
-    def _eval(self, args: Args, mode: bytes) -> Request:
+    def by_source(self, args: Args, mode: bytes = WRITES) -> Request:
+        """EVAL. Raises `Refused`."""
         source, count = args[0], _key_count(args)
         if len(source) > config.SCRIPT_BYTES_MAX:
             limit = f"the limit is {config.SCRIPT_BYTES_MAX}"
@@ -106,7 +107,8 @@ class ScriptCache:
 
         return Then(_script(source, mode, count, args), check)
 
-    def _evalsha(self, args: Args, mode: bytes) -> Request:
+    def by_sha(self, args: Args, mode: bytes = WRITES) -> Request:
+        """EVALSHA. Raises `Refused`."""
         sha = args[0].lower()
         count = _key_count(args) if len(sha) == 40 else 0
         source = self._sources.get(sha)
@@ -118,7 +120,8 @@ class ScriptCache:
     def _forget(self, sha: bytes) -> None:
         self._bytes -= len(self._sources.pop(sha, b""))
 
-    def _flush(self, args: Args) -> Request:
+    def flush(self, args: Args) -> Request:
+        """SCRIPT FLUSH."""
         if args[1:] or (args and args[0].upper() not in (b"SYNC", b"ASYNC")):
             return Known(BAD_FLUSH)
         self._sources.clear()
