@@ -9,7 +9,6 @@ replaces only the tombstones that were read. So a write that comes between them 
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
 from enum import Enum, auto
@@ -21,17 +20,23 @@ from kvctl.backup.collections import LargeCollections
 from kvctl.backup.entries import entry_bytes
 from kvctl.client.blocking import Client
 from kvctl.client.errors import Conflict, Invalid, KvError
-from kvctl.client.items import Item, Sibling, Written
-from kvctl.client.operations import PASSING
-from kvctl.client.requests import Key
-from kvctl.operate.parts import fetch_or_describe, is_no_single_value, write_parts
+from kvctl.client.items import Item, Sibling
+from kvctl.operate.copying import (
+    KEY_EXISTS,
+    CopiedValue,
+    CopyOptions,
+    Receipts,
+    add_siblings,
+    retry_failed,
+    write_copies,
+)
+from kvctl.operate.parts import fetch_or_describe, is_no_single_value
 from kvnode.protocol.backup.restores import BackupEntry, BackupValue
 from kvnode.protocol.redis.databases import PAGES_HEADER, TABLES_HEADER, client_key, split_key
 from kvnode.protocol.redis.kinds import HEAD_KINDS
 from kvnode.protocol.redis.pages import kind_of, split_page_key, unpack_head
 
 BATCH_KEYS, BATCH_BYTES = 512, 1024 * 1024
-RETRY_PAUSES_S = (0.1, 0.5, 1, 2, 4)
 
 
 class Merged(Enum):
@@ -78,14 +83,10 @@ def batches(entries: Iterable[BackupEntry]) -> Iterator[list[BackupEntry]]:
 def write_batch(target: MergeTarget, batch: list[BackupEntry], *, repeated: bool) -> Results:
     """Write a batch, with retries. Raises any error that is not the fault of a single key."""
     results = target.write(batch, repeated=repeated)
-    for pause in RETRY_PAUSES_S:
-        batch = [entry for entry in batch if isinstance(results.get(entry.key), PASSING)]
-        if not batch:
-            break
-        time.sleep(pause)
-        for entry in batch:
-            del results[entry.key]
-        results |= target.write(batch, repeated=True)
+    retry_failed(
+        results,
+        lambda keys: target.write([each for each in batch if each.key in keys], repeated=True),
+    )
     for result in results.values():
         if isinstance(result, KvError) and not isinstance(result, Invalid | Conflict):
             raise result
@@ -181,44 +182,48 @@ class KeyMerge:
         with closing(parts):
             if existing.found and not existing.register:
                 client.delete(key)
-            written = write_parts(client, key, parts, if_absent=not self._overwrite)
-        return Merged.RESTORED if written else Merged.SKIPPED
+            result = self._copy(client, {key: CopiedValue(parts)}, "strong")[key]
+        if not isinstance(result, KvError):
+            return Merged.RESTORED
+        if result.message != KEY_EXISTS:
+            raise result
+        return Merged.SKIPPED
+
+    def _copy(self, client: Client, copies: dict[bytes, CopiedValue], mode: str | None) -> Receipts:
+        return write_copies(client, copies, CopyOptions(mode, if_absent=not self._overwrite))
 
     def _write_plain(self, client: Client, keys: Values, mode: str, *, repeated: bool) -> Results:
-        first = {key: values[0] for key, values in keys.items()}
-        replies = client.put_many(first, mode=mode, if_absent=not self._overwrite)
+        copies = {key: CopiedValue(tuple(values)) for key, values in keys.items()}
+        replies = self._copy(client, copies, mode)
         conflicts = [key for key in keys if isinstance(replies[key], Conflict)]
-        results: Results = {}
+        results: Results = dict.fromkeys(keys, Merged.RESTORED)
         missing: Values = {}
-        again: dict[bytes, Sibling] = {}
+        again: dict[bytes, CopiedValue] = {}
         items = client.get_many(conflicts)
         for key in conflicts:
+            del replies[key]
             item = items[key]
             if isinstance(item, KvError) and not isinstance(item, Invalid):
                 results[key] = item
             elif self._overwrite or (isinstance(item, Item) and not item.found):
-                again[key] = first[key]
-            elif repeated and isinstance(item, Item) and _has(item, first[key]):
+                again[key] = copies[key]
+            elif repeated and isinstance(item, Item) and _has(item, keys[key][0]):
                 missing[key] = [value for value in keys[key] if not _has(item, value)]
             else:
                 results[key] = Merged.SKIPPED
         replies |= self._write_over_other_mode(client, again, mode)
-        for key in sorted(keys.keys() - results.keys() - missing.keys()):
-            if isinstance(reply := replies[key], KvError):
-                results[key] = reply
-            else:
-                missing[key] = keys[key][1:]
-        return results | _add_siblings(client, missing)
+        replies |= add_siblings(client, missing, mode)
+        return results | {key: each for key, each in replies.items() if isinstance(each, KvError)}
 
     def _write_over_other_mode(
-        self, client: Client, pairs: dict[bytes, Sibling], mode: str
-    ) -> dict[Key, Written | KvError]:
+        self, client: Client, copies: dict[bytes, CopiedValue], mode: str
+    ) -> Receipts:
         """A key that has become strong stays so, also as a tombstone. An eventual one can be deleted."""
         if mode != "strong":
-            return client.put_many(pairs, if_absent=not self._overwrite)
+            return self._copy(client, copies, None)
         if self._overwrite:
-            client.delete_many(pairs)
-        return client.put_many(pairs, mode=mode, if_absent=not self._overwrite)
+            client.delete_many(copies)
+        return self._copy(client, copies, mode)
 
 
 def _live_values(entry: BackupEntry, wall_ms: int) -> list[Sibling]:
@@ -231,14 +236,3 @@ def _live_values(entry: BackupEntry, wall_ms: int) -> list[Sibling]:
 
 def _has(item: Item, value: Sibling) -> bool:
     return any((stored.value, stored.meta) == (value.value, value.meta) for stored in item.siblings)
-
-
-def _add_siblings(client: Client, keys: Values) -> Results:
-    results: Results = dict.fromkeys(keys, Merged.RESTORED)
-    for place in range(max(map(len, keys.values()), default=0)):
-        pairs = {key: values[place] for key, values in keys.items() if place < len(values)}
-        replies = client.put_many(pairs, mode="quorum", siblings=True)
-        for key in pairs:
-            if isinstance(reply := replies[key], KvError):
-                results[key] = reply
-    return results

@@ -41,6 +41,12 @@ Pairs: TypeAlias = Mapping[str, Value] | Mapping[bytes, Value] | Mapping[Key, Va
 Count: TypeAlias = int | str | None
 
 
+class WithSiblings(Sibling, frozen=True):
+    """Several values for one put. Only for nodes whose `Welcome` has `sibling_puts`."""
+
+    others: tuple[m.OtherValue, ...] = ()
+
+
 class _Raising:
     def __repr__(self) -> str:
         return "<raise NotFound>"
@@ -275,7 +281,10 @@ def put(
     A sibling is written with its kind and flags, and without a `ttl` also with its expiry.
     """
     expires_at = meta = 0
+    others: tuple[m.OtherValue, ...] = ()
     if isinstance(value, Sibling):
+        if isinstance(value, WithSiblings):
+            others = value.others
         expires_at, meta, value = value.expires_at, value.meta, value.value
     condition, token = Condition.NONE, context
     if context is not None or if_absent or if_match is not None or siblings:
@@ -303,6 +312,8 @@ def put(
         expires_at=expires_at if ttl is None else 0,
         follow=mode is None and count in (DEFAULT, MAJORITY) and not siblings,
         db=session.db,
+        function=m.WITH_OTHERS if others else b"",
+        others=others,
     )
     # Below the ceiling only an owner can judge the size: the key may hold as much already.
     if session.welcome and len(ask.value or b"") > config.PAIR_BYTES_CEILING:

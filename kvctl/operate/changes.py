@@ -13,6 +13,7 @@ import msgspec
 
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item, Sibling, Written
+from kvctl.operate.copying import CopiedValue, CopyOptions, write_copy
 from kvctl.operate.parts import fetch_or_describe, is_described
 from kvctl.output import show
 from kvnode.protocol import requests
@@ -42,9 +43,7 @@ class KeyChange(NamedTuple):
         values = [value for value in self.before.siblings if not 0 < value.expires_at <= now_ms]
         if not values:
             raise Invalid("the earlier value has expired")
-        client.put(key, values[0], if_match=context, mode=mode)
-        for value in values[1:]:
-            client.put(key, value, siblings=True)
+        write_copy(client, key, CopiedValue(tuple(values)), CopyOptions(mode, if_match=context))
 
 
 def replace_value(
@@ -56,7 +55,8 @@ def replace_value(
     if value is None:
         written = client.delete(item.key, if_match=item.context, mode=mode)
     else:
-        written = client.put(item.key, value, if_match=item.context, mode=mode, story=True)
+        options = CopyOptions(mode, if_match=item.context, story=True)
+        written = write_copy(client, item.key, CopiedValue((value,)), options)
     return KeyChange(item, written)
 
 

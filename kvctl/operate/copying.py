@@ -1,27 +1,35 @@
-"""The writer of values that are copied from a file, another server or another key.
+"""The writer of values that are copied from a file, a backup, another server or another key.
 
-Promises: a copy that names no mode takes that of its key, as a put does. A refusal leaves the key as it
-was. Never: changes the mode of a key that has a value.
+Promises: a copy that names no mode takes that of its key, as a put does. A key appears with all its
+siblings and parts, or stays as it was. Never: changes the mode of a key that has a value.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias, TypeVar
 
-from kvctl.client.errors import Invalid, KvError
-from kvctl.client.items import Sibling
+from kvctl.client.errors import Conflict, Invalid, KvError
+from kvctl.client.items import Sibling, Written
 from kvctl.client.operations import PASSING
+from kvctl.client.requests import Count, WithSiblings, count_of
 from kvctl.operate.parts import PartSpool, PartWriter
+from kvnode import config
 from kvnode.protocol.limits import PAIR_HINT, PAIR_SETTING, PAIR_TOO_LARGE
+from kvnode.protocol.requests import OtherValue
+from kvnode.protocol.ring import majority
+from kvnode.protocol.types import DEFAULT, MAJORITY
 
 if TYPE_CHECKING:
     from kvctl.client.blocking import Client
 
 BATCH_KEYS, BATCH_BYTES = 512, 4 * 1024 * 1024
 """A batch is written once it has so many keys, or so many bytes of values."""
-RETRY_PAUSES_S = (0.1, 0.5, 1, 2)
+RETRY_PAUSES_S = (0.1, 0.5, 1, 2, 4)
+KEY_EXISTS = "the key exists"
+Result = TypeVar("Result")
+Receipts: TypeAlias = dict[bytes, Written | KvError]
 
 
 class CopiedValue(NamedTuple):
@@ -36,8 +44,21 @@ class CopiedValue(NamedTuple):
         if self.strong:
             return "strong"
         if len(self.content) > 1:
-            return "eventual"  # a strong key must refuse the first sibling, not only the second
+            return "eventual"  # which a strong key refuses
         return None
+
+
+class CopyOptions(NamedTuple):
+    """As for `Client.put`. A mode goes before that of the value."""
+
+    mode: str | None = None
+    w: Count = None
+    if_absent: bool = False
+    if_match: str | None = None
+    story: bool = False
+
+
+REPLACE = CopyOptions()
 
 
 class CopyWriter:
@@ -49,85 +70,151 @@ class CopyWriter:
 
     def write(self, client: Client, copies: Mapping[bytes, CopiedValue]) -> dict[bytes, KvError]:
         """Replace the values of these keys. Returns the errors by their keys."""
-        errors = _attempt(client, copies)
-        pauses = () if self._in_outage else RETRY_PAUSES_S
-        for pause in pauses:
-            earlier = {key: error for key, error in errors.items() if isinstance(error, PASSING)}
-            if not earlier:
-                break
-            time.sleep(pause)
-            errors = {key: error for key, error in errors.items() if key not in earlier}
-            for key, error in _attempt(client, {key: copies[key] for key in earlier}).items():
-                if earlier[key].applied == "maybe":
-                    error.applied = "maybe"
-                errors[key] = error
+        results = write_copies(client, copies)
+        if not self._in_outage:
+            retry_failed(results, lambda keys: write_copies(client, {k: copies[k] for k in keys}))
+        errors = {key: error for key, error in results.items() if isinstance(error, KvError)}
         self._in_outage = any(isinstance(error, PASSING) for error in errors.values())
         return errors
 
 
-def _attempt(client: Client, copies: Mapping[bytes, CopiedValue]) -> dict[bytes, KvError]:
-    errors: dict[bytes, KvError] = {}
+def retry_failed(
+    results: dict[bytes, Result], attempt: Callable[[Collection[bytes]], Mapping[bytes, Result]]
+) -> None:
+    """Replace each passing error among the results by the result of a later attempt."""
+    for pause in RETRY_PAUSES_S:
+        failed = {key: error for key, error in results.items() if isinstance(error, PASSING)}
+        if not failed:
+            return
+        time.sleep(pause)
+        for key in failed:
+            del results[key]
+        results.update(attempt(failed))
+        for key, earlier in failed.items():
+            if earlier.applied == "maybe" and isinstance(error := results.get(key), KvError):
+                error.applied = "maybe"
+
+
+def write_copy(client: Client, key: bytes, copy: CopiedValue, options: CopyOptions) -> Written:
+    """Write one key. Raises `KvError`."""
+    result = write_copies(client, {key: copy}, options)[key]
+    if isinstance(result, KvError):
+        raise result
+    return result
+
+
+def write_copies(
+    client: Client, copies: Mapping[bytes, CopiedValue], options: CopyOptions = REPLACE
+) -> Receipts:
+    """One attempt at each key."""
+    results: Receipts = {}
     by_mode: dict[str | None, dict[bytes, tuple[Sibling, ...]]] = {}
     for key, copy in copies.items():
         if isinstance(copy.content, PartSpool):
-            errors |= _write_parts(client, key, copy.content.replay())
-        elif refusal := _oversized_sibling(client, key, copy.content):
-            errors[key] = refusal
+            results[key] = _write_parts(client, key, copy.content.replay(), options)
+        elif len(copy.content) > 1 and (refusal := _siblings_refusal(client, key, copy.content)):
+            results[key] = refusal.about(key)
         else:
-            by_mode.setdefault(copy.mode, {})[key] = copy.content
+            by_mode.setdefault(options.mode or copy.mode, {})[key] = copy.content
     for mode, values in by_mode.items():
-        for key, error in _write_siblings(client, values, mode).items():
-            can_have_pages = mode == "strong" and values[key][0].kind != "string"
-            if can_have_pages and PAIR_TOO_LARGE in error.message:
-                errors |= _write_parts(client, key, values[key])
-            else:
-                errors[key] = error
-    return errors
+        for key, result in _write_values(client, values, options._replace(mode=mode)).items():
+            too_large = isinstance(result, KvError) and PAIR_TOO_LARGE in result.message
+            may_have_pages = mode == "strong" and options.if_match is None
+            if too_large and may_have_pages and values[key][0].kind != "string":
+                result = _write_parts(client, key, values[key], options)
+            results[key] = result
+    return results
 
 
-def _oversized_sibling(client: Client, key: bytes, values: tuple[Sibling, ...]) -> KvError | None:
-    """The refusal that a later sibling would get after the first one has replaced the old value."""
-    if len(values) < 2:
+def _siblings_refusal(client: Client, key: bytes, values: Sequence[Sibling]) -> KvError | None:
+    """Why siblings fit no put, or why an older node would take only the first ones."""
+    if len(values) > config.SIBLINGS_MAX:
+        return Conflict(f"it has {len(values)} siblings, the most is {config.SIBLINGS_MAX}")
+    sizes = [len(each.value) for each in values]
+    room = config.FRAME_BYTES_MAX - config.PAIR_BYTES_CEILING
+    if sum(sizes) > room:
+        return Invalid(f"its siblings are {sum(sizes)} {PAIR_TOO_LARGE} {room}")
+    welcome = client.admin.welcome()
+    limit = welcome.max_pair_bytes
+    # A node takes more than its limit if the key holds as much already.
+    most = config.PAIR_BYTES_CEILING if welcome.sibling_puts else max(limit - len(key), sizes[0])
+    if max(sizes) <= most:
         return None
-    size = len(key) + max(len(each.value) for each in values)
-    limit = client.admin.welcome().max_pair_bytes
-    if size <= max(limit, len(key) + len(values[0].value)):
-        return None
-    text = f"key and value are {size} {PAIR_TOO_LARGE} {limit} ({PAIR_SETTING})"
-    return Invalid(text, PAIR_HINT).about(key)
+    text = f"key and value are {len(key) + max(sizes)} {PAIR_TOO_LARGE} {limit} ({PAIR_SETTING})"
+    return Invalid(text, PAIR_HINT)
 
 
-def _write_siblings(
-    client: Client, values: Mapping[bytes, tuple[Sibling, ...]], mode: str | None
+def _write_values(
+    client: Client, values: Mapping[bytes, Sequence[Sibling]], options: CopyOptions
+) -> Receipts:
+    """One put for each key. A cluster with older members needs one for each sibling."""
+    if client.admin.welcome().sibling_puts:
+        return _put(client, {key: _joined(*siblings) for key, siblings in values.items()}, options)
+    results = _put(client, {key: siblings[0] for key, siblings in values.items()}, options)
+    others = {key: values[key][1:] for key in values if isinstance(results[key], Written)}
+    return results | add_siblings(client, others, options.mode)
+
+
+def _joined(first: Sibling, *others: Sibling) -> Sibling:
+    if not others:
+        return first
+    more = tuple(OtherValue(each.value, each.expires_at, each.meta) for each in others)
+    return WithSiblings(
+        first.value, 0, 0, expires_at=first.expires_at, meta=first.meta, others=more
+    )
+
+
+def _put(client: Client, pairs: Mapping[bytes, Sibling], options: CopyOptions) -> Receipts:
+    if len(pairs) > 1:
+        assert options.if_match is None, "a context is that of one key"
+        results = client.put_many(
+            pairs, mode=options.mode, w=options.w, if_absent=options.if_absent, story=options.story
+        )
+        return {key: results[key] for key in pairs}
+    ((key, value),) = pairs.items()
+    try:
+        return {key: client.put(key, value, **options._asdict())}
+    except KvError as error:
+        return {key: error}
+
+
+def add_siblings(
+    client: Client, values: Mapping[bytes, Sequence[Sibling]], mode: str | None
 ) -> dict[bytes, KvError]:
-    """Write each key's first value over what is there, then the second ones beside those, and so on."""
+    """Complete keys that have their first value. Returns the errors by their keys."""
     errors: dict[bytes, KvError] = {}
-    for place in range(max(map(len, values.values()))):
-        pairs = {
-            key: siblings[place]
-            for key, siblings in values.items()
-            if place < len(siblings) and key not in errors
-        }
-        results = client.put_many(pairs, mode=mode, siblings=place > 0)
+    for place in range(max(map(len, values.values()), default=0)):
+        pairs = {key: siblings[place] for key, siblings in values.items() if place < len(siblings)}
+        results = client.put_many(pairs, mode=mode, siblings=True)
         for key in pairs:
             if isinstance(error := results[key], KvError):
-                if place:
-                    error.applied = "maybe"
+                error.applied = "maybe"
                 errors[key] = error
     return errors
 
 
-def _write_parts(client: Client, key: bytes, parts: Iterable[Sibling]) -> dict[bytes, KvError]:
-    """Each attempt has a temporary key of its own, so a late part is never appended twice."""
+def _write_parts(
+    client: Client, key: bytes, parts: Iterable[Sibling], options: CopyOptions
+) -> Written | KvError:
+    """Each attempt has a temporary key of its own, so a late part is never appended twice.
+
+    The context of the receipt covers nothing.
+    """
+    assert options.if_match is None
+    if options.mode not in (None, "strong") or count_of(options.w, "w") not in (DEFAULT, MAJORITY):
+        text = "a stream, or a collection of more than 1 MB, needs mode strong and a majority"
+        return Invalid(text, "leave the mode and w out").about(key)
     writer = PartWriter(client, key)
     try:
         for part in parts:
             writer.add(part)
-        writer.finish()
+        if not writer.finish(if_absent=options.if_absent):
+            return Conflict(KEY_EXISTS).about(key)
     except KvError as error:
         writer.discard()
-        return {key: error.about(key)}
+        return error.about(key)
     except KeyboardInterrupt:
         writer.discard()
         raise
-    return {}
+    votes = majority(len(client.admin.welcome().ring.owners[0]))
+    return Written(key, votes, votes, {}, register=True, db=client.db)

@@ -19,8 +19,9 @@ from msgspec.structs import replace
 
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item, Sibling
-from kvctl.client.requests import ttl_ms_of
+from kvctl.client.requests import key_bytes, ttl_ms_of
 from kvnode import config
+from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.messages import Transact, Written
 from kvnode.protocol.redis.kinds import LIST, STREAM, pack_collection, unpack_collection
 from kvnode.protocol.redis.pages import NO_SINGLE_VALUE, TOO_MUCH_AT_ONCE, kind_of
@@ -141,8 +142,11 @@ def set_lifetime(client: Client, key: bytes, seconds: float | None) -> None:
         _run(client, [KeyStep(key, b"PEXPIRE", (b"%d" % ttl_ms_of(seconds),))])
 
 
-def read_parts(client: Client, key: bytes) -> PartSpool | None:
-    """All parts of a collection; None if the key holds no large one any more. Raises `KvError`."""
+def read_parts(client: Client, key: bytes, *, one_moment: bool = False) -> PartSpool | None:
+    """All parts of a collection; None if the key holds no large one any more. Raises `KvError`.
+
+    one_moment: read every type as it was at one moment, and not only a list.
+    """
     for _ in range(READ_TRIES):
         spool, cursor, first = PartSpool(), b"", None
         count = config.ELEMENTS_AT_ONCE_MAX
@@ -160,7 +164,7 @@ def read_parts(client: Client, key: bytes) -> PartSpool | None:
                 spool.close()
                 return None
             collection, cursor, part = reply[0], reply[1], as_part(reply[2])
-            identity = version if kind_of(part.meta) == LIST else collection
+            identity = version if one_moment or kind_of(part.meta) == LIST else collection
             first = first or identity
             if identity != first:
                 break
@@ -191,6 +195,12 @@ class PartWriter:
 
     def add(self, part: Sibling) -> None:
         """Add the next part. Raises `KvError`; call `discard` then."""
+        key_bytes(self._key)
+        if part.size > config.PAIR_BYTES_CEILING and not _halves(part):
+            most = config.PAIR_BYTES_CEILING
+            raise Invalid(
+                f"an element needs {part.size} bytes, the most is {most} ({PAIR_SETTING})"
+            )
         args = b"%d" % kind_of(part.meta), part.value
         steps = [
             KeyStep(self._draft, b"EXISTS"),
@@ -224,17 +234,3 @@ class PartWriter:
         """Delete what was written. If that fails, it expires."""
         with suppress(KvError):
             _run(self._client, [KeyStep(self._draft, b"DEL")])
-
-
-def write_parts(
-    client: Client, key: bytes, parts: Iterable[Sibling], *, if_absent: bool = False
-) -> bool:
-    """Write a collection. False if the key has a value and `if_absent`. Raises `KvError`."""
-    writer = PartWriter(client, key)
-    try:
-        for part in parts:
-            writer.add(part)
-        return writer.finish(if_absent=if_absent)
-    except KvError as error:
-        writer.discard()
-        raise error.about(key) from None

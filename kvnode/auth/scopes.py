@@ -17,7 +17,7 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.protocol import requests as m
 from kvnode.protocol.notifications import WatchKeys
-from kvnode.protocol.requests import ReportDeletion
+from kvnode.protocol.requests import WITH_OTHERS, ReportDeletion
 from kvnode.protocol.transactions import Transact
 
 SCOPE_FIELDS = ("db", "tables", "channels")
@@ -83,7 +83,7 @@ def _in_database(scope: Scope, request: Any) -> bool:
 
 
 def _plain_put(scope: Scope, request: m.Put) -> bool:
-    return _in_database(scope, request) and not request.function
+    return _in_database(scope, request) and request.function in (b"", WITH_OTHERS)
 
 
 def _plain_transaction(scope: Scope, request: Transact) -> bool:

@@ -60,6 +60,11 @@ def derived(author: Actor, number: Time = 0) -> Actor:
     return (author + (number + 1) * STRIDE) % AUTHOR_BIT | AUTHOR_BIT
 
 
+def sibling_author(author: Actor, number: Time, place: int) -> Actor:
+    """The author of one of a put's `others`. It is the same in all attempts, and writes nothing else."""
+    return Random(f"{author} {number} {place}").getrandbits(63) | AUTHOR_BIT
+
+
 def parents(author: Actor, number: Time) -> tuple[Actor, Actor]:
     """The two clients from which the author of this write may be derived."""
     return derived(author, -2), derived(author, -2 - number)

@@ -6,11 +6,13 @@ anything that the caller does not give it.
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.redis.kinds import COLLECTIONS, DESCRIBED, KIND_NAMES, kind_problem
 from kvnode.protocol.requests import Put
 from kvnode.protocol.ring import Ring
-from kvnode.protocol.types import LEASE_BITS, STRING, unpack_meta
+from kvnode.protocol.types import LEASE_BITS, STRING, STRONG, unpack_meta
 
 PAIR_SETTING = "max_pair_bytes; kvctl up --max-pair"
 """Where the limit of a pair is set. Every error for a size says so."""
@@ -22,12 +24,22 @@ PAIR_HINT = "cut it into parts, under a key each, or raise that limit"
 
 def pair_problem(ask: Put, limit: int) -> str:
     """What is wrong with a key and its value, as a sentence; empty when they can be stored."""
+    if ask.others:
+        return _siblings_problem(ask, limit)
     size = len(ask.key if ask.db >= 0 else client_key(ask.key)) + (
         len(ask.value) if ask.value is not None else 0
     )
     if size > limit:
         return f"key and value are {size} {PAIR_TOO_LARGE} {limit} ({PAIR_SETTING})"
     return meta_problem(ask.value, ask.meta) if ask.meta else ""
+
+
+def _siblings_problem(put: Put, limit: int) -> str:
+    if put.mode == STRONG or put.follow or put.replaces or put.value is None:
+        return "several values need a put in mode eventual or quorum"
+    first = replace(put, others=())
+    singles = [first, *(replace(first, value=each.value, meta=each.meta) for each in put.others)]
+    return next(filter(None, (pair_problem(single, limit) for single in singles)), "")
 
 
 def meta_problem(value: bytes | None, meta: int) -> str:

@@ -54,6 +54,10 @@ HEDGING_PROTOCOL = 5
 """The member protocol that knows hedged writes, second rounds, announced stops and the quorum `local`."""
 FENCING_PROTOCOL = 6
 """The member protocol whose proposers obey fences (docs/internals/conditions.md)."""
+SIBLING_PUTS_PROTOCOL = 6
+"""The member protocol that knows `Put.others`."""
+WITH_OTHERS = b"kv:siblings"
+"""The `function` of such a put. It makes a node of an older protocol refuse the put, not ignore the field."""
 
 # ---- client -> node ------------------------------------------------------------------------
 
@@ -86,6 +90,14 @@ class Get(Wire, frozen=True, tag=2):
     """Act on the versions, or in mode `strong` on the register, whatever mode the key has."""
     db: Database = 0
     """The database of the key (`redis/databases.py`)."""
+
+
+class OtherValue(Struct, frozen=True, array_like=True, gc=False):
+    """A sibling that is written together with the value of a put."""
+
+    value: Value
+    expires_at: Annotated[int, Meta(ge=0, le=(1 << 63) - 1)]
+    meta: Count
 
 
 class Put(Wire, frozen=True, tag=3):
@@ -140,6 +152,8 @@ class Put(Wire, frozen=True, tag=3):
     so after `config.PATIENCE`."""
     replaces: Token = b""
     """In the second round of a blind write: the `unreplaced` of the first."""
+    others: Annotated[tuple[OtherValue, ...], Meta(max_length=config.SIBLINGS_MAX)] = ()
+    """More values of a copied key. All become siblings in one record, or none does."""
 
     def expiry(self, wall: int) -> int:
         """When the value expires if it is written at this wall time; 0 for never."""
@@ -463,6 +477,8 @@ class Welcome(Wire, frozen=True, tag=20):
     """Whether a put that it is sent may be hedged."""
     history: bool = False
     """Whether it knows `AskHistory`."""
+    sibling_puts: bool = False
+    """Whether all members know `Put.others`."""
 
 
 class Answer(Struct, frozen=True, array_like=True, gc=False):

@@ -130,20 +130,22 @@ def test_a_write_that_the_merge_cannot_see_survives_as_a_sibling(nodes, run, tmp
     assert {sibling.value for sibling in kv.get("both", r="all").siblings} == {b"old", b"new"}
 
 
-def test_an_interrupted_merge_resumes_also_between_two_siblings(nodes, run, tmp_path, monkeypatch):
+def test_an_interrupted_merge_has_whole_keys_and_resumes(nodes, run, tmp_path, monkeypatch):
     values = BackupValue(b"a", 0, 0), BackupValue(b"b", 0, 0)
     path = backup_of(tmp_path / "b", [BackupEntry(b"r%d" % n, None, values) for n in range(6)])
     kv, put_many = nodes.client(timeout=20), Client.put_many
 
     def interrupted(client, pairs, **options):
-        if pairs.get(b"r2") and pairs[b"r2"].value == b"b":
+        results = put_many(client, pairs, **options)
+        if b"r2" in pairs:
             raise KeyboardInterrupt
-        return put_many(client, pairs, **options)
+        return results
 
     monkeypatch.setattr(merge, "BATCH_KEYS", 2)
     monkeypatch.setattr(Client, "put_many", interrupted)
     with pytest.raises(KeyboardInterrupt):
         merge_here(path)
+    assert len(kv.get("r2").siblings) == 2
     kv.delete("r0")
     ran = run("restore", path, "--merge", "--db", 0)
     assert "resuming after 2 keys" in ran.errors and ran.json["restored"] == 6

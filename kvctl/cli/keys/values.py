@@ -9,6 +9,7 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -33,7 +34,7 @@ from kvctl.cli.keys.tables import copies_of_item, show_item
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, key_bytes
 from kvctl.cli.line.consent import would
 from kvctl.cli.line.words import Usage, count, key_mode, some_seconds
-from kvctl.client.errors import Invalid, KvError
+from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item, NotFound
 from kvctl.effects import Changes, Destroys, Parameters, Reads
 from kvctl.output import suggest
@@ -352,23 +353,43 @@ def cp(
     ] = None,
 ) -> None:
     """Copy a value to another key. The copy has the same type, TTL and flags."""
-    from kvctl.operate.caches import is_cache
-    from kvctl.operate.copying import CopiedValue
+    from kvctl.operate.copying import CopiedValue, CopyOptions, write_copy
+    from kvctl.operate.parts import is_no_single_value, read_parts
 
     client, mode = ctl.writer(), key_mode(mode)
-    item, _ = to_change(ctl, source, mode)
-    (only,) = only_value(ctl, item).siblings
-    if mode is None:
-        # Redis and memcached clients can change registers only.
-        there = client.fetch(key_bytes(target), r="one")
-        strong = there.register or (item.register and only.meta != 0 and not there.found)
-        if w is not None and not strong:  # nodes choose the mode only at the default quorum
-            strong = is_cache(client)
-        mode = CopiedValue((only,), strong).mode
-    written = client.put(
-        key_bytes(target), only, w=count(w, "w"), mode=mode, if_absent=if_absent, story=True
-    )
+    key = key_bytes(target)
+    options = CopyOptions(mode, count(w, "w"), if_absent, story=True)
+    try:
+        item, _ = to_change(ctl, source, mode)
+    except KvError as error:
+        if not is_no_single_value(error):
+            raise
+        parts = read_parts(client, key_bytes(source), one_moment=True)
+        if parts is None:
+            raise Conflict("the key was replaced while it was read", "copy it again") from None
+        with closing(parts):
+            written = write_copy(client, key, CopiedValue(parts), options)
+    else:
+        values = only_value(ctl, item).siblings
+        strong = mode is None and _copy_is_strong(ctl, item, key, has_w=w is not None)
+        written = write_copy(client, key, CopiedValue(values, strong), options)
     show_receipt(ctl, "put", written, judged=if_absent)
+
+
+def _copy_is_strong(ctl: Ctl, source: Item, target: bytes, *, has_w: bool) -> bool:
+    from kvctl.operate.caches import is_cache
+    from kvctl.operate.parts import is_no_single_value
+
+    try:
+        there = ctl.client().fetch(target, r="one")
+    except KvError as error:
+        if is_no_single_value(error):
+            return True
+        raise
+    # Redis and memcached clients can change registers only.
+    if there.register or (source.register and source.siblings[0].meta and not there.found):
+        return True
+    return has_w and is_cache(ctl.client())  # nodes choose the mode only at the default quorum
 
 
 def to_change(ctl: Ctl, key: str, mode: str | None) -> tuple[Item, str]:

@@ -44,7 +44,7 @@ from kvnode.protocol.messages import (
 )
 from kvnode.protocol.redis.pages import without_heads
 from kvnode.protocol.replication import UNREADABLE
-from kvnode.protocol.requests import HEDGING_PROTOCOL, Done, ReportDeletion
+from kvnode.protocol.requests import HEDGING_PROTOCOL, SIBLING_PUTS_PROTOCOL, Done, ReportDeletion
 from kvnode.protocol.ring import Member, hash_slot
 from kvnode.protocol.types import NO_BALLOT, Address, Millis, NodeId, decode_record
 
@@ -113,6 +113,7 @@ class Observer:
             has_pages=local.paged_keys.stored,
             hedges=local.protocol >= HEDGING_PROTOCOL,
             history=True,
+            sibling_puts=local.protocol >= SIBLING_PUTS_PROTOCOL,
         )
         local.outbox.send(client, welcome)
 

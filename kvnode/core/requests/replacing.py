@@ -31,8 +31,8 @@ def is_blind(put: Put) -> bool:
 
 
 def is_first_round(put: Put) -> bool:
-    """Whether this is a blind write in mode `eventual`, and not the second round of one."""
-    return is_blind(put) and put.mode == EVENTUAL and not put.replaces
+    """Whether this is a blind write in mode `eventual`, of one value, and not its second round."""
+    return is_blind(put) and put.mode == EVENTUAL and not (put.replaces or put.others)
 
 
 def versions_beyond(held: Held, sent: bytes) -> bytes:

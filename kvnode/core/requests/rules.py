@@ -82,6 +82,8 @@ def reads_first(ask: Put) -> bool:
         return True
     if ask.context or ask.siblings or ask.replaces:
         return False
+    if ask.others:
+        return True  # in place of a second round, which would replace them
     return ask.mode == QUORUM or (ask.value is None and ask.mode == EVENTUAL)
 
 
@@ -119,9 +121,9 @@ def patience_ms(timeout_ms: int) -> float:
 
 def late(ask: Put, steady: WallMillis, wall: WallMillis) -> bool:
     """Whether this may be one of several attempts at a write: who sent it may wait elsewhere by
-    now.
+    now. A put of several values is never hedged.
     """
-    if ask.retry or (ask.author and 0 < ask.hedge_at < steady):
+    if ask.retry or (ask.author and 0 < ask.hedge_at < steady and not ask.others):
         return True
     return ask.author != 0 and age_ms(ask, steady, wall) > patience_ms(ask.timeout_ms)
 

@@ -57,7 +57,7 @@ from kvnode.core.state.ports import Keeper, Reads, Redirect
 from kvnode.core.state.sizes import pair_limit
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held, Mint, Minter
-from kvnode.protocol.authors import Author
+from kvnode.protocol.authors import Author, sibling_author
 from kvnode.protocol.context import decode_context, encode_context, join
 from kvnode.protocol.limits import pair_problem
 from kvnode.protocol.messages import (
@@ -177,7 +177,7 @@ class Writer:
             past, problem = past_named(self._local, ask)
         if ask.number > self._local.clock.latest_name:
             problem = "the name of this write is dated minutes ahead, by this node's clock"
-        if ask.function:
+        if ask.function and not ask.others:
             problem = "a function needs mode strong, in which a key has one value"
         return need, past, problem or pair_problem(ask, pair_limit(self._local, ask))
 
@@ -284,7 +284,7 @@ class Writer:
         if not author and past is None and owned and local.protocol >= HEDGING_PROTOCOL:
             name = self._author.name(ask.key, local.wall)
             author, number = name.author, name.number
-        plain = past is None and not (ask.meta or ask.ttl_ms or ask.expires_at)
+        plain = past is None and not (ask.meta or ask.ttl_ms or ask.expires_at or ask.others)
         if (
             plain
             and ask.value is not None
@@ -303,6 +303,8 @@ class Writer:
             meta=stored_meta(ask),
             again=bool(ask.replaces),
         )
+        if ask.others and not mint.repeated:
+            mint = self._with_others(mint, ask)
         if ask.replaces:
             local.counters["second_rounds"] += 1
         if self._minter.pruned:
@@ -312,6 +314,23 @@ class Writer:
             self.ledger.refuse(client, ask, Error.CONFLICT, problem, hint, volatile=volatile)
             return None
         return mint
+
+    def _with_others(self, first: Mint, put: Put) -> Mint:
+        """The record with all values of a put. Records are replicated whole, so no copy has only some."""
+        last = first
+        for place, other in enumerate(put.others):
+            author = sibling_author(put.author, put.number, place) if put.author else 0
+            last = self._minter.mint(
+                last.held,
+                {},
+                other.value,
+                other.expires_at,
+                None,
+                author,
+                put.number,
+                meta=other.meta,
+            )
+        return replace(first, held=last.held, siblings=last.siblings)
 
     def _set_sides(self, quorum: PutQuorum) -> None:
         """Where the owners are about to be others, W is needed in both sets of them."""

@@ -25,6 +25,8 @@ def pair_limit(local: Local, request: Get | Put) -> int:
     if type(request) is not Put:
         return limit
     value_bytes = len(request.value or b"")
+    for other in request.others:
+        value_bytes = max(value_bytes, len(other.value))
     size = len(request.key) + value_bytes
     if size <= limit:
         return limit

@@ -11,14 +11,15 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl import Client, Invalid
 from kvctl.cli.keys.exportfile import exported
-from kvctl.client.errors import Indeterminate
+from kvctl.client.errors import Conflict, Indeterminate
 from kvctl.client.items import Item, Sibling
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
 from kvctl.operate.copying import CopiedValue, CopyWriter
-from kvctl.operate.parts import PartSpool, PartWriter
+from kvctl.operate.parts import PartSpool, PartWriter, read_parts
 from kvnode.protocol.redis.kinds import LIST, pack_collection
 from kvnode.protocol.types import Version, encode_record
 from tests.conftest import Kvctl
@@ -318,3 +319,30 @@ def test_an_export_without_keys_says_that_its_argument_is_a_prefix(node: Node) -
     ran = node.kvctl("export", "all.jsonl")
     assert (ran.code, ran.out) == (0, b"")
     assert "is a prefix, and --file" in ran.errors
+
+
+def test_cp_copies_a_stream_and_replaces_one(node: Node) -> None:
+    node.redis("XADD s:a 1-1 door open\r\nPEXPIREAT s:a 4000000000000\r\nSET s:text x")
+    node("cp", "s:a", "s:b")
+    assert node("export", "s:b") == node("export", "s:a").replace(b"s:a", b"s:b")
+    assert node.kvctl("cp", "s:a", "s:text", "--if-absent").code == 7
+    node("cp", "s:text", "s:b")
+    assert node.redis("GET s:b\r\nKEYS kvctl-*") == b"$1\r\nx\r\n*0\r\n"
+
+
+def test_a_large_hash_is_copied_as_of_one_moment_or_not_at_all(node: Node, monkeypatch) -> None:
+    node.redis("\r\n".join(f"HSET big {n} {'x' * 9_000}" for n in range(140)))
+    node("cp", "big", "big2")
+    assert node.redis("HLEN big2") == b":140\r\n"
+    monkeypatch.setattr(PartSpool, "add", lambda *_: node.redis("HINCRBY big count 1"))
+    with Client(node.address, 30) as kv, pytest.raises(Conflict, match="kept changing"):
+        read_parts(kv, b"big", one_moment=True)
+
+
+def test_older_nodes_get_a_put_for_each_sibling(node: Node, monkeypatch) -> None:
+    copy = CopiedValue((Sibling(b"a", 0, 0), Sibling(b"b", 0, 0)))
+    with Client(node.address, 30) as kv:
+        older = replace(kv.admin.welcome(), sibling_puts=False)
+        monkeypatch.setattr(type(kv.admin), "welcome", lambda _: older)
+        assert CopyWriter().write(kv, {b"older": copy}) == {}
+        assert [each.value for each in kv.get("older").siblings] == [b"a", b"b"]

@@ -10,7 +10,7 @@ from kvctl.scenarios.tools import SimTools
 from kvnode import config
 from kvnode.protocol.authors import TO_BE_NAMED
 from kvnode.protocol.messages import Error, Get, Put
-from kvnode.protocol.requests import LATE_FOR_STRONG, second_round
+from kvnode.protocol.requests import LATE_FOR_STRONG, WITH_OTHERS, OtherValue, second_round
 from kvnode.protocol.types import ALL, DEFAULT, EVENTUAL, MODES, QUORUM, STRONG
 from kvnode.sim.cases.calm import failed_calls, stale_values
 from kvnode.sim.cases.tables import in_force
@@ -296,3 +296,27 @@ def test_a_retry_of_a_client_that_does_not_hedge_reaches_a_converted_key(world):
     convert(world, 6)
     assert send(world, "n2", named(world, b"next"), follow=True, retry=True, hedge_at=0).written
     assert shown(world, mode="strong") == [b"next"]
+
+
+def with_others(world):
+    return replace(
+        named(world, b"a"),
+        function=WITH_OTHERS,
+        others=(OtherValue(b"b", 0, 0), OtherValue(b"c", 0, 0)),
+    )
+
+
+def test_a_put_of_siblings_replaces_what_its_coordinator_has_missed(world):
+    delay(world, "n2", "n1", ms=1_500)
+    send(world, "n2", named(world, b"old", client="y"))
+    send(world, "n1", with_others(world))
+    assert sorted(shown(world)) == [b"a", b"b", b"c"]
+
+
+def test_a_second_attempt_at_a_put_of_siblings_brings_none_back(world):
+    put = with_others(world)
+    delay(world, "n1", "n3")
+    send(world, "n1", put)
+    send(world, "n1", named(world, b"merged", client="y"))
+    send(world, "n3", put, retry=True, w=1)
+    assert list(shown(world)) == [b"merged"]
