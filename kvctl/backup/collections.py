@@ -21,7 +21,7 @@ from kvnode.core.functions.paged.reader import PageReader, PagesMissing
 from kvnode.protocol.backup.restores import BackupEntry, BackupValue
 from kvnode.protocol.redis.databases import PAGES_HEADER
 from kvnode.protocol.redis.kinds import HEAD, HEAD_KINDS
-from kvnode.protocol.redis.pages import digest_of_page, kind_of, unpack_head
+from kvnode.protocol.redis.pages import FIRST_PART, digest_of_page, kind_of, unpack_head
 
 _decode = msgspec.msgpack.Decoder(BackupValue).decode
 
@@ -67,7 +67,7 @@ class LargeCollections:
         """The parts of the collection with this head; None if a page is missing."""
         kind = kind_of(stored.meta)
         head = unpack_head(kind, stored.value)
-        spool, cursor, count = PartSpool(), b"", config.ELEMENTS_AT_ONCE_MAX
+        spool, cursor, count = PartSpool(), FIRST_PART, config.ELEMENTS_AT_ONCE_MAX
         while head is not None and count:
             reader = PageReader({}, self._page)
             content = opened(kind ^ HEAD, head, reader).within(Content(None, stored.expires_at))

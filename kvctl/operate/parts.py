@@ -24,7 +24,7 @@ from kvnode import config
 from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.messages import Transact, Written
 from kvnode.protocol.redis.kinds import LIST, STREAM, pack_collection, unpack_collection
-from kvnode.protocol.redis.pages import NO_SINGLE_VALUE, TOO_MUCH_AT_ONCE, kind_of
+from kvnode.protocol.redis.pages import FIRST_PART, NO_SINGLE_VALUE, TOO_MUCH_AT_ONCE, kind_of
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import pack_meta
@@ -73,14 +73,13 @@ class PartSpool:
 def _halves(part: Sibling) -> list[Sibling]:
     """A part as two; none if it has only one element."""
     kind = kind_of(part.meta)
-    found = unpack_collection(kind, part.value)
-    items = found[1] if kind == STREAM else found
+    items = unpack_collection(kind, part.value)
+    if kind == STREAM:
+        return [replace(part, value=half.packed()) for half in items.halves()]
     if len(items) < 2:
         return []
     listed = list(items.items()) if isinstance(items, dict) else items
     halves = [type(items)(listed[: len(items) // 2]), type(items)(listed[len(items) // 2 :])]
-    if kind == STREAM:
-        halves = [(found[0], half) for half in halves]
     return [replace(part, value=pack_collection(half)) for half in halves]
 
 
@@ -148,7 +147,7 @@ def read_parts(client: Client, key: bytes, *, one_moment: bool = False) -> PartS
     one_moment: read every type as it was at one moment, and not only a list.
     """
     for _ in range(READ_TRIES):
-        spool, cursor, first = PartSpool(), b"", None
+        spool, cursor, first = PartSpool(), FIRST_PART, None
         count = config.ELEMENTS_AT_ONCE_MAX
         while True:
             step = KeyStep(key, b"kv:part", (cursor, b"%d" % count))

@@ -20,7 +20,7 @@ def _plain(item: bytes | float, errors: str) -> str | float:
 
 def stream_entries(part: bytes) -> dict[bytes, list[bytes]]:
     """The entries in a part of a stream, by their ids as Redis prints them."""
-    _, entries = unpack_collection(STREAM, part)
+    entries = unpack_collection(STREAM, part).entries
     return {
         b"%d-%d" % divmod(int.from_bytes(at), 1 << 64): fields for at, fields in entries.items()
     }

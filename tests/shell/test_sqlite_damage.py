@@ -341,10 +341,10 @@ def test_a_newer_format_is_refused_with_both_numbers(tmp_path: Path) -> None:
     """And nothing in the file is touched. The log decides: every release changes its number first."""
     name = "log.db"
     fill(tmp_path / "n1", 5)
-    edit(tmp_path / "n1" / name, "UPDATE meta SET value=CAST('7' AS BLOB) WHERE key='format'")
+    edit(tmp_path / "n1" / name, "UPDATE meta SET value=CAST('99' AS BLOB) WHERE key='format'")
     before = (tmp_path / "n1" / name).read_bytes()
 
-    with pytest.raises(StoreFailed, match=f"format 7, this kvnode reads format {FORMAT}"):
+    with pytest.raises(StoreFailed, match=f"format 99, this kvnode reads format {FORMAT}"):
         opened(tmp_path / "n1")
     assert (tmp_path / "n1" / name).read_bytes() == before
 

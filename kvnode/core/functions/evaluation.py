@@ -63,6 +63,8 @@ class ScriptJob(Struct, array_like=True, gc=False):
     """The databases that are caches."""
     bytes_max: int = config.TRANSACTION_BYTES
     """The most bytes of the replies and new strings of all its transactions."""
+    may_group: bool = False
+    """Whether every member can read consumer groups."""
 
 
 class ScriptResult(Struct, array_like=True, gc=False):

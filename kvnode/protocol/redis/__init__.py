@@ -3,5 +3,6 @@
 patterns.py   glob patterns
 databases.py  databases 0 to 15, as ranges of stored keys
 kinds.py      how hashes, lists, sets and sorted sets are packed into one value
+streams.py    a stream with its consumer groups, as exports and moves carry it
 pages.py      how large ones, and streams, are stored as a head and pages
 """

@@ -8,8 +8,8 @@ that is no value.
     set    a msgpack array of distinct members, in the order in which they came
     zset   a msgpack map of members and 64-bit floats, by score and then by member
 
-A stream is never stored as one value. In an export it is a msgpack array of its highest id, and a map of
-ids and their fields. `pages.py` has the stored form of streams and large collections.
+A stream is never stored as one value. `streams.py` has the form of its parts, and `pages.py` the stored
+form of streams and large collections.
 """
 
 from __future__ import annotations
@@ -19,6 +19,8 @@ from typing import Any
 
 import msgspec
 
+from kvnode.protocol.redis.streams import STREAM_ID_BYTES as STREAM_ID_BYTES
+from kvnode.protocol.redis.streams import StreamPart
 from kvnode.protocol.types import HASH, STRING
 
 LIST, SET, ZSET, STREAM = 2, 3, 4, 5
@@ -32,7 +34,6 @@ HEAD_KINDS = frozenset(HEAD | kind for kind in COLLECTIONS)
 PAGE = 0x40
 """The kind of a page."""
 PAGED_KINDS = HEAD_KINDS | {PAGE}
-STREAM_ID_BYTES = 16
 
 _FORMS: dict[int, tuple[Any, str]] = {
     HASH: (dict[bytes, bytes], "map of one field or more"),
@@ -40,8 +41,9 @@ _FORMS: dict[int, tuple[Any, str]] = {
     SET: (list[bytes], "array of one member or more, each once"),
     ZSET: (dict[bytes, float], "map of one member or more with their scores, the lowest first"),
     STREAM: (
-        tuple[bytes, dict[bytes, list[bytes]]],
-        "array of its highest id, and a map of rising ids with their fields and values",
+        StreamPart,
+        "array of its highest id, and a map of rising ids with their fields and values; "
+        "its counters and groups may follow",
     ),
 }
 _DECODERS = {kind: msgspec.msgpack.Decoder(form) for kind, (form, _) in _FORMS.items()}
@@ -71,15 +73,9 @@ def kind_problem(kind: int, value: bytes) -> str:
     elif valid and kind == ZSET:
         valid = not any(map(math.isnan, items.values())) and list(items) == list(by_score(items))
     elif valid and kind == STREAM:
-        valid = _is_stream(*items)
+        valid = items.is_valid()
     name, form = COLLECTIONS[kind], _FORMS[kind][1]
     return "" if valid else f"the value is not a {name}: that is a msgpack {form}"
-
-
-def _is_stream(last_id: bytes, entries: dict[bytes, list[bytes]]) -> bool:
-    ids = [*entries, last_id]
-    paired = all(fields and not len(fields) % 2 for fields in entries.values())
-    return paired and ids == sorted(ids) and set(map(len, ids)) == {STREAM_ID_BYTES}
 
 
 def kind_name(kind: int) -> str:

@@ -3,7 +3,7 @@
 Promises: a page has the slot of the key under which its collection was created, and sorts after every
 key of a client. Never: says what an entry means (`core/functions/paged/entries.py`).
 
-    head       HEAD_MARK, the bytes of all entries in 8 bytes, msgpack `Head`
+    head       HEAD_MARK, the bytes of all entries in 8 bytes, GROUPS_MARK if it has groups, msgpack `Head`
     page key   PAGES_HEADER, the id, the number in 6 bytes
     leaf       msgpack array of entries
     branch     msgpack array of `Child`
@@ -31,6 +31,11 @@ PAGED_PROTOCOL = 5
 HEAD_MARK = b"\xc1kvhead\xc1"
 """How a head begins. An encoded record without these bytes need not be decoded to rule one out.
 To `find` them takes a fifth of the instructions of `in`."""
+GROUPS_PROTOCOL, GROUPS_MARK = 6, b"\xc1kvgroups\xc1"
+"""The same two for the head of a stream with consumer groups."""
+GROUPED_ROOTS = 4
+FIRST_PART = b"\0"
+"""The first cursor of `kv:part` for a reader that knows consumer groups."""
 ID_BYTES, NUMBER_BYTES, DIGEST_BYTES = 16, 6, 12
 ANCHOR = 0
 RECEIPTS = b"\0\0\0\0receipts"
@@ -84,6 +89,10 @@ class Head(Struct, frozen=True, array_like=True, gc=False, kw_only=True):
     """Of a stream: the highest id that it ever had."""
     serial: Number = 0
     """Of a hash or set: how many elements were ever added."""
+    removed: Annotated[int, Meta(ge=0)] = 0
+    """Of a stream: how many entries it has had and has no more."""
+    max_deleted_id: bytes = b""
+    """Of a stream: the highest id that XDEL has removed; empty for none."""
 
     @property
     def count(self) -> int:
@@ -106,18 +115,41 @@ def plain_bytes_max(page_bytes: int) -> int:
 
 def pack_head(head: Head, size: int) -> bytes:
     """The value of a head whose entries have this size."""
-    return HEAD_MARK + size.to_bytes(8) + pack_page(head)
+    mark = GROUPS_MARK if len(head.roots) == GROUPED_ROOTS else b""
+    return HEAD_MARK + size.to_bytes(8) + mark + pack_page(head)
 
 
 def unpack_head(kind: int, value: bytes | None) -> Head | None:
     """The head in a value of this stored kind; None if it is none."""
     if kind not in HEAD_KINDS or value is None or not value.startswith(HEAD_MARK):
         return None
+    start, roots = _SIZE.stop, 2 if kind == HEAD | ZSET else 1
+    if is_grouped(kind, value):
+        start, roots = start + len(GROUPS_MARK), GROUPED_ROOTS
     try:
-        head = _unpack_head(value[_SIZE.stop :])
+        head = _unpack_head(value[start:])
     except (msgspec.MsgspecError, RecursionError):
         return None
-    return head if len(head.roots) == (2 if kind == HEAD | ZSET else 1) else None
+    return head if len(head.roots) == roots else None
+
+
+def is_grouped(kind: int, value: bytes | None) -> bool:
+    """Whether a value of this stored kind is the head of a stream with consumer groups."""
+    return kind == HEAD | STREAM and value is not None and value.startswith(GROUPS_MARK, _SIZE.stop)
+
+
+def has_groups(record: bytes) -> bool:
+    """Whether a version of an encoded record has such a head, or an intent to write one."""
+    if record.find(GROUPS_MARK) < 0:
+        return False
+    for version in decode_record(record):
+        if is_grouped(kind_of(version.meta), version.value):
+            return True
+        if version.intent is not None and version.intent.write is not None:
+            value, _, meta = version.intent.write
+            if is_grouped(kind_of(meta), value):
+                return True
+    return False
 
 
 def kind_of(meta: int) -> int:

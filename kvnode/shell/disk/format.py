@@ -39,7 +39,7 @@ from kvnode.core.values.versions import NO_ACTOR, Held, held_of
 from kvnode.protocol.ring import SLOTS
 from kvnode.protocol.types import NodeId, decode_record
 
-UNSEALED, FORMAT = 1, 6
+UNSEALED, FORMAT = 1, 7
 """Version of the whole data directory. A newer one is refused. Format 1 has no checksums in meta.
 Registers of formats 1 and 2 have no write ids and no intents, and are read as they are. Those of
 formats 1 to 3 are msgpack, and get their fixed head as they are read (`core/values/consensus.py`).

@@ -9,4 +9,6 @@ writing.py   the head and the pages that a changed collection writes
 paging.py    when a collection gets pages; the steps of a transaction
 whole.py     which collections a client may get as one value
 parts.py     functions that read and write a collection in parts, for export and import
+groups.py    the consumer groups of a stream
+streamparts.py   the parts of a stream and its groups
 """

@@ -5,7 +5,7 @@ Promises: entries sort as their elements must. Never: changes a collection in pl
     list         the element
     hash, set    6 bytes of the name's hash, its length in 3 bytes, the name, a zero, a serial number, the value
     sorted set   the same with the score after the zero; in a second tree the score, then the member
-    stream       the id in 16 bytes, then a msgpack array of fields and values
+    stream       the id in 16 bytes, then a msgpack array of fields and values; `groups.py` has more trees
 
 Names are in the order of their hashes, so that a cursor is a number, and a parent needs only six bytes
 of each child, however long and alike the names are. The serial numbers give whole reads the order of insertion.
@@ -22,10 +22,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode.core.functions.content import Content
+from kvnode.core.functions.integers import INT_MAX
 from kvnode.core.functions.paged.reader import PageReader
 from kvnode.core.functions.paged.tree import Tree
 from kvnode.protocol.redis.kinds import LIST, SET, STREAM, STREAM_ID_BYTES, ZSET
-from kvnode.protocol.redis.pages import Head
+from kvnode.protocol.redis.pages import GROUPED_ROOTS, Head
+from kvnode.protocol.redis.streams import NO_ID
 from kvnode.protocol.types import HASH
 
 HASH_BYTES, NAME_AT, SCORE_BYTES, SERIAL_BYTES = 6, 9, 8, 6
@@ -39,6 +41,18 @@ EMPTY_TREES = {
     ZSET: (_BY_NAME, Tree(first_bytes=32, has_ends=False)),
     STREAM: (Tree(first_bytes=STREAM_ID_BYTES, has_ends=True),),
 }
+HANDLE_BYTES = 8
+GROUP_TREES = (
+    Tree(first_bytes=2 * HANDLE_BYTES, has_ends=False),
+    Tree(first_bytes=HANDLE_BYTES + STREAM_ID_BYTES, has_ends=False),
+    Tree(first_bytes=2 * HANDLE_BYTES + STREAM_ID_BYTES, has_ends=False),
+)
+"""Names, pending entries, and those by their consumers."""
+
+
+def empty_trees(kind: int, count: int) -> tuple[Tree, ...]:
+    """Those of a collection that has so many."""
+    return EMPTY_TREES[kind] + GROUP_TREES if count == GROUPED_ROOTS else EMPTY_TREES[kind]
 
 
 @final
@@ -51,6 +65,8 @@ class Paged(Struct, frozen=True, kw_only=True):
     """What was stored before any change; None for a new collection."""
     last_id: bytes = b""
     serial: int = 0
+    removed: int = 0
+    max_deleted_id: bytes = NO_ID
     pair_bytes_max: int = 0
     """The limit of the node that has opened it."""
     largest: int = 0
@@ -61,6 +77,16 @@ class Paged(Struct, frozen=True, kw_only=True):
 
     def __bool__(self) -> bool:
         return True
+
+    @property
+    def has_groups(self) -> bool:
+        """Whether it is a stream with consumer groups."""
+        return len(self.trees) == GROUPED_ROOTS
+
+    @property
+    def entries_added(self) -> int:
+        """How many entries a stream has ever had."""
+        return min(len(self.trees[0]) + self.removed, INT_MAX)
 
     @property
     def least_plain_bytes(self) -> int:
@@ -91,7 +117,7 @@ def opened(kind: int, head: Head, reader: PageReader, pair_bytes_max: int = 0) -
             collection=head.id,
             reader=reader,
         )
-        for empty, root in zip(EMPTY_TREES[kind], head.roots, strict=True)
+        for empty, root in zip(empty_trees(kind, len(head.roots)), head.roots, strict=True)
     ]
     return Paged(
         kind=kind,
@@ -99,6 +125,8 @@ def opened(kind: int, head: Head, reader: PageReader, pair_bytes_max: int = 0) -
         head=head,
         last_id=head.last_id,
         serial=head.serial,
+        removed=head.removed,
+        max_deleted_id=head.max_deleted_id or NO_ID,
         pair_bytes_max=pair_bytes_max,
     )
 

@@ -32,7 +32,7 @@ from kvnode.core.functions.content import (
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult, Step
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.paged.balance import Balancer
-from kvnode.core.functions.paged.entries import EMPTY_TREES, Paged, opened, paged_in
+from kvnode.core.functions.paged.entries import Paged, empty_trees, opened, paged_in
 from kvnode.core.functions.paged.reader import DAMAGED, FindPage, PageReader, PagesMissing
 from kvnode.core.functions.paged.tree import each_of
 from kvnode.core.functions.paged.views import empty, extended, plain_value
@@ -51,11 +51,15 @@ from kvnode.protocol.redis.pages import (
     plain_bytes_max,
     unpack_head,
 )
+from kvnode.protocol.redis.streams import NO_ID
 from kvnode.protocol.transactions import KeyStep
 
 NOT_UPGRADED = Problem(
     "ERR streams and large collections need release 0.5.0 on every member: finish the upgrade",
     aborts=True,
+)
+NO_GROUPS_YET = Problem(
+    "ERR consumer groups need release 0.6.0 on every member: finish the upgrade", aborts=True
 )
 NOT_IN_CACHE = Problem(
     "ERR a cache takes no stream, and no collection that is stored in pages: use another database",
@@ -203,6 +207,8 @@ class Paging:
                 raise self.too_large(name, too_large(job.pair_bytes_max, content.kind))
         elif paged.head is None and not job.may_page:
             raise Refused(NOT_UPGRADED)
+        elif not job.may_group and paged.has_groups:
+            raise Refused(NO_GROUPS_YET)
         if paged.largest > self._element_bytes_max:
             text = f"an element has {paged.largest} bytes, and may have {self._element_bytes_max} bytes"
             raise self.too_large(
@@ -303,7 +309,10 @@ class Paging:
         else:
             writer = PageWriter(paged.head)
             head = writer.write(key, opened(paged.kind, paged.head, self._reader).trees, trees)
-        value = pack_head(replace(head, last_id=paged.last_id, serial=paged.serial), size)
+        head = replace(head, last_id=paged.last_id, serial=paged.serial, removed=paged.removed)
+        if paged.max_deleted_id != NO_ID:
+            head = replace(head, max_deleted_id=paged.max_deleted_id)
+        value = pack_head(head, size)
         return {key: content._replace(value=value, kind=HEAD | paged.kind), **writer.pages}
 
 
@@ -322,7 +331,7 @@ def _owners(large: Mapping[bytes, Paged], changes: Changes) -> dict[bytes, bytes
 
 def _copy(paged: Paged) -> Paged:
     """A new collection with the same elements."""
-    pairs = zip(EMPTY_TREES[paged.kind], paged.trees, strict=True)
+    pairs = zip(empty_trees(paged.kind, len(paged.trees)), paged.trees, strict=True)
     trees = [replace(new, root=old.slice(0, len(old))) for new, old in pairs]
     return replace(paged, trees=tuple(trees), head=None)
 

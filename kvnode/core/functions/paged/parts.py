@@ -10,8 +10,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from msgspec.structs import replace
-
 from kvnode import config
 from kvnode.core.functions import builtin
 from kvnode.core.functions.content import (
@@ -28,6 +26,7 @@ from kvnode.core.functions.content import (
 from kvnode.core.functions.integers import integer
 from kvnode.core.functions.paged.entries import Paged, paged_in
 from kvnode.core.functions.paged.reader import DAMAGED
+from kvnode.core.functions.paged.streamparts import read_stream_part, with_part
 from kvnode.core.functions.paged.views import PagedDict, empty, extended, plain_value
 from kvnode.protocol.redis.kinds import (
     COLLECTIONS,
@@ -35,14 +34,12 @@ from kvnode.protocol.redis.kinds import (
     LIST,
     SET,
     STREAM,
-    STREAM_ID_BYTES,
     ZSET,
     by_score,
     kind_problem,
     pack_collection,
     unpack_collection,
 )
-from kvnode.protocol.redis.pages import unpack_leaf
 
 
 def read(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -63,7 +60,7 @@ def usual_count(paged: Paged) -> int:
 
 
 def read_part(content: Content, args: Sequence[bytes], now: int) -> Outcome:
-    """`kv:part`: takes a cursor, empty at first, and a number of elements. Gives the id of the
+    """`kv:part`: takes a cursor, `FIRST_PART` at first, and a number of elements. Gives the id of the
     collection; the next cursor, empty at the end; and what `kv:read` would for that part. Null for a
     plain value.
     """
@@ -75,29 +72,23 @@ def read_part(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     tree, cursor = paged.trees[0], args[0]
     count = max(min(integer(args[1]), usual_count(paged)), 1)
     items: Any
-    if paged.kind in (LIST, STREAM):
-        start = tree.rank(cursor) if paged.kind == STREAM else int.from_bytes(cursor)
+    if paged.kind == STREAM:
+        cursor, items = read_stream_part(paged, cursor, count)
+    elif paged.kind == LIST:
+        start = int.from_bytes(cursor)
         stop = min(start + count, len(tree))
         items = tree.slice(min(start, stop), stop)
-        if stop == len(tree):
-            cursor = b""
-        else:
-            cursor = (
-                stop.to_bytes(8) if paged.kind == LIST else items[-1][:STREAM_ID_BYTES] + b"\xff"
-            )
+        cursor = b"" if stop == len(tree) else stop.to_bytes(8)
     elif paged.least_plain_bytes <= config.PAIR_BYTES_CEILING and integer(args[1]) >= len(tree):
         cursor, items = b"", PagedDict(paged).whole()  # which keeps their order
     else:
         following, items = PagedDict(paged).scan(int.from_bytes(cursor), count)
         cursor = following.to_bytes(8) if following else b""
-    value = pack_collection(_plain(paged, items))
+    value = items.packed() if paged.kind == STREAM else pack_collection(_plain(paged, items))
     return Outcome((paged.head.id, cursor, (value, content.expires_at, content.flags, paged.kind)))
 
 
 def _plain(paged: Paged, items: Any) -> Any:
-    if paged.kind == STREAM:
-        entries = {each[:STREAM_ID_BYTES]: unpack_leaf(each[STREAM_ID_BYTES:]) for each in items}
-        return paged.last_id, entries
     if paged.kind == ZSET:
         return by_score(items)
     return list(items) if paged.kind == SET else items
@@ -114,25 +105,10 @@ def append_part(content: Content, args: Sequence[bytes], now: int) -> Outcome:
         raise Refused(Problem(f"ERR {problem}"))
     items, paged = unpack_collection(kind, args[1]), paged_in(content)
     if kind == STREAM:
-        return Outcome(OK, _extended_stream(paged or empty(kind), *items).within(content))
+        return Outcome(OK, with_part(paged or empty(kind), items).within(content))
     if paged is None:
         paged = extended(empty(kind), unpack_collection(kind, content.value or b"") or {})
     return Outcome(OK, extended(paged, items).within(content))
-
-
-def _extended_stream(paged: Paged, last_id: bytes, entries: dict[bytes, list[bytes]]) -> Paged:
-    tree = paged.trees[0]
-    if entries and tree.rank(min(entries)) < len(tree):
-        raise Refused(Problem("ERR the parts of the stream are not in the order of their ids"))
-    return replace(with_entries(paged, entries), last_id=max(last_id, paged.last_id))
-
-
-def with_entries(stream: Paged, entries: dict[bytes, list[bytes]]) -> Paged:
-    """A stream with more entries at its end: id -> fields and values."""
-    tree = stream.trees[0]
-    packed = [each + pack_collection(fields) for each, fields in entries.items()]
-    largest = max([stream.largest, *(len(entry) - STREAM_ID_BYTES for entry in packed)])
-    return replace(stream, trees=(tree.insert(len(tree), packed),), largest=largest)
 
 
 READ: dict[bytes, Function] = table((b"kv:read", read, 0, 0))

@@ -29,7 +29,7 @@ from kvnode.core.functions.content import (
 )
 from kvnode.core.functions.integers import integer
 from kvnode.core.functions.paged.entries import Paged, paged_in
-from kvnode.core.functions.paged.parts import with_entries
+from kvnode.core.functions.paged.streamparts import with_entries
 from kvnode.core.functions.paged.tree import each_of
 from kvnode.core.functions.paged.views import empty
 from kvnode.protocol.redis.kinds import HEAD, STREAM, STREAM_ID_BYTES
@@ -98,7 +98,8 @@ def _entries(stream: Paged, ranks: range) -> tuple[Reply, ...]:
 
 
 def _without(stream: Paged, start: int, stop: int) -> Paged:
-    return replace(stream, trees=(stream.trees[0].delete(start, stop),))
+    trees = stream.trees[0].delete(start, stop), *stream.trees[1:]
+    return replace(stream, trees=trees, removed=stream.removed + stop - start)
 
 
 # ---- reading -----------------------------------------------------------------------------------
@@ -266,9 +267,12 @@ def xdel(content: Content, args: Sequence[bytes], now: int) -> Outcome:
         return Outcome(0)
     ids = sorted(set(map(parse_id, args)), reverse=True)
     ranks = each_of(_rank, [(stream, bound) for each in ids for bound in (each, each + 1)])
-    found = [start for start, stop in zip(ranks[::2], ranks[1::2], strict=True) if start < stop]
-    for rank in found:
+    spans = zip(ids, ranks[::2], ranks[1::2], strict=True)
+    found = {entry_id: start for entry_id, start, stop in spans if start < stop}
+    for rank in found.values():
         stream = _without(stream, rank, rank + 1)
+    highest = max(found, default=0).to_bytes(STREAM_ID_BYTES)
+    stream = replace(stream, max_deleted_id=max(stream.max_deleted_id, highest))
     return Outcome(len(found), stream.within(content) if found else None)
 
 
