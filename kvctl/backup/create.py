@@ -139,7 +139,9 @@ class ClusterSnapshot:
         self.absent = {m.id: "it does not answer" for m in ring.members if m.id not in up}
         even_lost = tuple(sorted(self._even_lost))
         outcomes = members.ask(
-            lambda rid, _: OpenSnapshot(rid, number, fence_ms, even_lost, knows_pages=True),
+            lambda rid, _: OpenSnapshot(
+                rid, number, fence_ms, even_lost, knows_pages=True, knows_groups=True
+            ),
             up,
             fence_ms / 2000,
         )

@@ -36,7 +36,7 @@ from kvnode.protocol.backup.restores import BackupEntry
 from kvnode.protocol.backup.snapshots import Slot, SlotHashes
 from kvnode.protocol.redis.databases import PAGES_HEADER, TABLES_HEADER
 from kvnode.protocol.redis.kinds import HEAD_KINDS
-from kvnode.protocol.redis.pages import kind_of
+from kvnode.protocol.redis.pages import is_grouped, kind_of
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.wire import Count
 
@@ -65,6 +65,7 @@ class BackupCounts(Struct, kw_only=True):
     large_collections: Count = 0
     pages: Count = 0
     """Those of large collections. They are no keys."""
+    streams_with_groups: Count = 0
 
     @property
     def needs_pages(self) -> bool:
@@ -86,6 +87,7 @@ class BackupCounts(Struct, kw_only=True):
                 self.strong_keys += 1
                 if register.meta and kind_of(register.meta) in HEAD_KINDS:
                     self.large_collections += 1
+                    self.streams_with_groups += is_grouped(kind_of(register.meta), register.value)
                     pair = 0
                 values = (register, *values)
             if len(values) > 1:

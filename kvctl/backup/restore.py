@@ -65,6 +65,7 @@ class RestorePlan(NamedTuple):
     as_rows: bool
     """Whether all nodes take row files. Those of 0.2.0 take entries."""
     source: BackupSource
+    has_groups: bool = False
 
 
 def plan_restore(
@@ -117,6 +118,7 @@ def plan_restore(
                 wall_ms=time_to_wall(earliest),
                 as_rows=as_rows,
                 source=manifest.source,
+                has_groups=bool(manifest.counts.streams_with_groups),
             )
         if members.now() >= deadline:
             raise Unavailable(f"the cluster is not ready. {reasons(waiting)}", "kvctl check")
@@ -186,6 +188,10 @@ def _check_pages(states: dict[NodeId, RestoreState], manifest: Manifest) -> None
     if older and manifest.counts.needs_pages:
         text = f"the backup has large collections or streams, which {', '.join(older)} cannot read"
         raise Invalid(text, "upgrade every member to 0.5.0 or later")
+    older = [node for node, state in states.items() if not state.knows_groups]
+    if older and manifest.counts.streams_with_groups:
+        text = f"the backup has consumer groups, which {', '.join(older)} cannot read"
+        raise Invalid(text, "upgrade every member to 0.6.0 or later")
 
 
 def restore(
@@ -229,11 +235,18 @@ def _begin(members: MemberAccess, plan: RestorePlan) -> RestorePlan:
     """Have all members refuse clients. Returns the plan with its final date."""
     progress = plan.progress
     try:
-        _ask_all(members, plan.ring, Done, lambda rid, _: BeginRestore(rid, progress))
+        _ask_all(
+            members, plan.ring, Done, lambda rid, _: BeginRestore(rid, progress, plan.has_groups)
+        )
         if not progress.loading:
             states = _ask_all(members, plan.ring, RestoreState, lambda rid, _: AskRestore(rid))
             progress = replace(progress, time=max(state.time for state in states.values()))
-            _ask_all(members, plan.ring, Done, lambda rid, _: BeginRestore(rid, progress))
+            _ask_all(
+                members,
+                plan.ring,
+                Done,
+                lambda rid, _: BeginRestore(rid, progress, plan.has_groups),
+            )
     except KvError as error:
         if not progress.loading:
             nodes = [member.id for member in plan.ring.members]

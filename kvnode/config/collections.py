@@ -60,3 +60,10 @@ COLLECT_IDS, COLLECT_PAGES = 16, 64
 
 COLLECT_FULL_PASS_MS = 600_000
 """How often every owner looks at all its collections, also at those that seem finished."""
+
+DELIVERY_ENTRIES_MAX, DELIVERY_BYTES_MAX = 10_000, 8 * 1024 * 1024
+"""New entries that one XREADGROUP delivers, or pending ones that one XAUTOCLAIM examines, and the
+bytes of their pages. The rest is left for the next call."""
+
+CONSUMER_SEEN_MS = 1_000
+"""How old the time at which a consumer was seen must be, before a command that gets nothing renews it."""

@@ -25,7 +25,6 @@ from kvnode.core.node import Node
 from kvnode.core.state.outbox import Turn
 from kvnode.core.topology.negotiation import RANGES
 from kvnode.protocol.messages import Event, Message
-from kvnode.protocol.redis.pages import PAGED_PROTOCOL
 from kvnode.protocol.types import Address, Millis
 from kvnode.shell.clients import ConnectedClients
 from kvnode.shell.destructive import DestructiveCommands
@@ -203,7 +202,7 @@ class Loop:
         if self._sockets.negotiation.unsaved and not self._local.store.fullness:
             self._local.outbox.note(RANGES, self._sockets.negotiation.save())
         if self._local.paged_keys.stored:
-            self._sockets.negotiation.floor = PAGED_PROTOCOL
+            self._sockets.negotiation.floor = self._local.paged_keys.protocol_needed
         slow = transport.unread.slow
         for sender, messages in transport.receive():
             if slow and sender in slow:

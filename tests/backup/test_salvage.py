@@ -61,7 +61,7 @@ def test_a_node_with_a_damaged_log_is_salvaged(name, kvctl, tmp_path):
     ran = kvctl("salvage", str(data), str(export))
     assert ran.code == 0 and "1 row left out" in ran.errors, ran.errors
     header, *lines, _ = map(json.loads, export.read_text().splitlines())
-    assert header["incomplete"] and header["version"] == 3
+    assert header["incomplete"] and header["version"] == 4
     assert lines == [
         {"key": "large", "register": True, "value": LARGE.decode()},
         {"key": "plain", "value": "new"},

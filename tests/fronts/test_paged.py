@@ -5,41 +5,20 @@ from __future__ import annotations
 import os
 from pathlib import Path
 from random import Random
-from typing import Any
 
-import hiredis
 import msgspec
 import pytest
 
 from kvnode import config
 from kvnode.core.functions import GONE, Content
 from kvnode.core.functions.paged import views
-from kvnode.fronts.redis.connection import RedisConnection
-from kvnode.protocol.redis.databases import PAGES_HEADER
 from kvnode.protocol.redis.kinds import HEAD_KINDS, LIST
 from kvnode.protocol.redis.pages import new_id, page_key
 from kvnode.protocol.ring import hash_slot
 from tests.harness.fronts.large import LINES, LargeCommands, assert_sound
-from tests.harness.fronts.one_dict import OneDict
+from tests.harness.fronts.one_dict import Store
 
 SEEDS = range(int(os.environ.get("PAGED_SEEDS", "2")))
-
-
-class Store(OneDict):
-    """A node with pages of some size, and one connection to it."""
-
-    def __init__(self, page_bytes: int = 64) -> None:
-        super().__init__(page_bytes=page_bytes)
-        self._connection = RedisConnection(1)
-
-    def __call__(self, *words: Any) -> Any:
-        reader = hiredis.Reader(replyError=str)
-        reader.feed(self.serve(self._connection, hiredis.pack_command(words)))
-        return reader.gets()
-
-    @property
-    def pages(self) -> dict[bytes, bytes | None]:
-        return {key: c.value for key, c in self.contents.items() if key.startswith(PAGES_HEADER)}
 
 
 def in_order(command, reply):

@@ -466,6 +466,7 @@ def test_each_row_names_the_handler_that_knows_its_command() -> None:
     for handler, functions in (
         (Handler.FUNCTION, FUNCTIONS.single),
         (Handler.PAGED, FUNCTIONS.paged),
+        (Handler.GROUP, FUNCTIONS.paged),
         (Handler.SEVERAL, FUNCTIONS.several),
     ):
         assert {name.upper().encode() for name in rows(handler)} <= functions.keys()

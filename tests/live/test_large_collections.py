@@ -70,7 +70,7 @@ def test_an_export_brings_back_every_type(nodes, door, tmp_path) -> None:
     with pytest.raises(redis.ResponseError, match="equal or smaller"):
         door.xadd("stream", {"a": 1}, id=20)
     header, *lines, _ = file.read_text().splitlines()
-    assert json.loads(header)["version"] == 3
+    assert json.loads(header)["version"] == 4
     parts = [line for line in lines if json.loads(line)["key"] == "list"]
     door.delete("list")
     for broken in (parts[1:], parts[:-1], parts[:1] + parts[2:]):

@@ -107,6 +107,15 @@ XADD k newid f short [f short]; XADD k newid f short; XLEN k; XDEL k id [id]
 XADD k [NOMKSTREAM] [MAXLEN n|MINID id|MAXLEN = n LIMIT n|LIMIT 1] newid f short
 XTRIM k (MAXLEN n|MAXLEN = n|MINID id|LIMIT n) [LIMIT n|MINID id]; XRANGE k - +
 (XRANGE|XREVRANGE) k edge edge [COUNT n]; XREAD [COUNT n] [BLOCK 2|BLOCK -1] STREAMS (k id|k $|k k id id)
+
+XADD log newid f short; XADD log newid f short; XGROUP CREATE log G 0 MKSTREAM; XDEL log id
+XGROUP CREATE k (G|H) (id|$) [MKSTREAM] [ENTRIESREAD n]; XGROUP SETID (log|k) G (id|$) [ENTRIESREAD n]
+XGROUP (DESTROY k G|DELCONSUMER log G m|CREATECONSUMER log G NEW); XACK (log|k) G id [id]
+XREADGROUP GROUP G m [COUNT n] [BLOCK 2] [NOACK] STREAMS (log >|log >|log id|k $|log k > >)
+XPENDING (log|k) G; XPENDING log G IDLE (900000|x) edge edge n [m]; XINFO CONSUMERS k H
+XCLAIM (log|k) G m (0|0|900000|x) id [id] [IDLE n|RETRYCOUNT n|LASTID id] [FORCE] [JUSTID]
+XAUTOCLAIM (log|k) G m (0|0|900000|x) edge [COUNT n] [JUSTID]
+XSETID (log|k) id [ENTRIESADDED n] [MAXDELETEDID id]
 """
 """A paragraph for each kind of value. Ranges of members mean something only where scores are equal."""
 GROUPS = [

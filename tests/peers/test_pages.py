@@ -26,11 +26,11 @@ def tiny() -> Iterator[Nodes]:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("kind", LINES)
+@pytest.mark.parametrize("kind", [kind for kind in LINES if kind != "groups"])
 def test_random_commands_on_tiny_pages_have_the_replies_of_redis(
     tiny, tmp_path, kind, seed
 ) -> None:
-    """Alone and in pipelines, in transactions and in scripts."""
+    """Alone and in pipelines, in transactions and in scripts. `test_groups.py` has the groups."""
     draw, late = Random(f"{seed} {kind}"), []
     source = LargeCommands(draw, kind)
     door = socket.create_connection((HOST, draw.choice(tiny.ports("redis"))), 60)

@@ -25,7 +25,7 @@ UNITS = (
     *("unit/type/zset", "unit/type/set", "unit/type/hash", "unit/type/list", "unit/scripting"),
     *("unit/multi", "unit/type/string", "unit/type/incr", "unit/keyspace", "unit/expire"),
     *("unit/scan", "unit/protocol", "unit/quit", "unit/info-command", "unit/other"),
-    *("unit/pubsub", "unit/pubsubshard", "unit/type/stream"),
+    *("unit/pubsub", "unit/pubsubshard", "unit/type/stream", "unit/type/stream-cgroups"),
 )
 AT_ONCE, UNIT_S = 3, int(os.environ.get("UNIT_S", "1800"))
 FLAGS = ("--singledb", "--ignore-encoding", "--ignore-digest", "--durable")
@@ -88,7 +88,7 @@ def run_unit(suite: Path, port: int, unit: str) -> dict[str, str]:
         shards = Path(folder) / "tests/unit/pubsubshard.tcl"
         # Its first part needs no replica, so an external server can take it.
         shards.write_bytes(shards.read_bytes().replace(b" external:skip", b"", 1))
-        if unit in ("unit/type/list", "unit/type/zset", "unit/type/stream"):
+        if unit.startswith(("unit/type/list", "unit/type/zset", "unit/type/stream")):
             source = Path(folder) / f"tests/{unit}.tcl"
             source.write_bytes(CLOSE_WAITERS + source.read_bytes())
         _, output = run(command, Path(folder), UNIT_S, TERM="dumb")

@@ -39,8 +39,9 @@ if TYPE_CHECKING:
 
 FORMAT, VERSION = "kvctl.export", 2
 """Version 1 has no header, and no `kind`, `flags`, `lease` or `beside` in its lines."""
-INCOMPLETE_VERSION = 3
-"""That of a file whose header says why it is `incomplete`, or that may have collections in parts."""
+PARTS_VERSION = 4
+"""That of a file whose header says why it is `incomplete`, or that may have collections in parts.
+Version 3 is the same without the counters and consumer groups of streams."""
 BATCH = 256
 """How many keys of a scan are held while their registers are read."""
 AS_IT_IS = "export again; to import the file as it is, delete its header and trailer lines"
@@ -129,12 +130,12 @@ def write_export(
     now = utc(time.time_ns() // 1_000_000)
     header: Object = {
         "format": FORMAT,
-        "version": INCOMPLETE_VERSION if may_have_parts else VERSION,
+        "version": PARTS_VERSION if may_have_parts else VERSION,
         "created_at": now,
         "prefix": show(prefix),
     }
     if incomplete:
-        header |= {"version": INCOMPLETE_VERSION, "incomplete": incomplete}
+        header |= {"version": PARTS_VERSION, "incomplete": incomplete}
     count, keys, digest = 0, 0, hashlib.sha256()
     with output_file(path, keep_permissions) as file:
         file.write(f"{to_json(header)}\n".encode())
@@ -225,8 +226,8 @@ class Seals:
             return False
         if "version" in seal:
             self.end()
-            if seal["version"] not in (VERSION, INCOMPLETE_VERSION):
-                text = f"the export has version {seal['version']!r:.20}; this kvctl reads 1 to 3"
+            if seal["version"] not in range(VERSION, PARTS_VERSION + 1):
+                text = f"the export has version {seal['version']!r:.20}; this kvctl reads 1 to 4"
                 raise Invalid(text, "use the kvctl that wrote it, or a newer one")
             if why := seal.get("incomplete"):
                 self._warn(f"the export is incomplete: {show(str(why)[:200])}")

@@ -45,6 +45,8 @@ class FunctionSet(Struct, frozen=True, kw_only=True):
     """Functions of one key that are also given the version that their value will get."""
     several: Mapping[bytes, Command] = {}
     """Functions of several keys, which run under locks."""
+    timed: Collection[bytes] = ()
+    """Those of `several` that get the wall time as their first argument."""
     reads: Collection[bytes] = ()
     """Those that never change anything."""
     blind: Mapping[bytes, Callable[[Sequence[bytes]], bool]] = {}
@@ -102,6 +104,7 @@ class Functions:
         self.reads = frozenset(name for each in sets for name in each.reads)
         self.on_content = frozenset(name for each in sets for name in each.on_content)
         self.impatient = frozenset(name for each in sets for name in each.impatient)
+        self._timed = frozenset(name for each in sets for name in each.timed)
         self._with_cas = _merged(each.with_cas for each in sets)
         names = [*self.single, *self.several, *self._with_cas]
         assert len(set(names)) == len(names), "a name is declared for two kinds of function"
@@ -155,6 +158,7 @@ class Functions:
         contents: Mapping[bytes, Content],
         single: Callable[[KeyedStep, Content], Outcome],
         limit: int = config.TRANSACTION_BYTES,
+        wall: int = 0,
     ) -> tuple[tuple[Reply, ...], Changes]:
         """The replies of all steps, and what they write. Raises `Refused` if they fail as a whole.
 
@@ -163,7 +167,7 @@ class Functions:
         held, replies = dict(contents), Replies(limit)
         changed: Changes = {}
         for step in steps:
-            reply, changes = self.run_step(step, held, single)
+            reply, changes = self.run_step(step, held, single, wall)
             replies.count_writes(changes, changed)
             replies.add(reply)
             held |= changes
@@ -171,7 +175,11 @@ class Functions:
         return tuple(replies.items), {key: as_stored(content) for key, content in changed.items()}
 
     def run_step(
-        self, step: KeyedStep, held: Changes, single: Callable[[KeyedStep, Content], Outcome]
+        self,
+        step: KeyedStep,
+        held: Changes,
+        single: Callable[[KeyedStep, Content], Outcome],
+        wall: int,
     ) -> tuple[Reply, Changes]:
         """One of those steps. It may unpack a collection in `held`, and its changes may be unpacked."""
         if step.function not in self.several:
@@ -182,7 +190,8 @@ class Functions:
         held |= {key: as_stored(held[key]) for key in keys}
         try:
             _refuse_heads(keys, held)
-            return self.several[step.function](keys, step.args, held)
+            args = (b"%d" % wall, *step.args) if step.function in self._timed else step.args
+            return self.several[step.function](keys, args, held)
         except Refused as refused:
             return refused.problem, {}
 

@@ -93,6 +93,7 @@ class Restorer:
             full=local.intake.full,
             failure=self._run.failure if self._run else "",
             knows_pages=True,
+            knows_groups=True,
         )
         self._outbox.ack(client, state)
 
@@ -118,6 +119,8 @@ class Restorer:
             return self._refuse(client, ask.rid, "it is not empty")
         if self._local.clock.too_far_ahead(progress.time):
             return self._refuse(client, ask.rid, "its clock is more than a minute behind another")
+        if ask.has_groups:
+            self._local.paged_keys.note_groups()
         self._run = None
         self._note(progress)
         self._local.event("backup", f"a restore begins at block {progress.blocks}")

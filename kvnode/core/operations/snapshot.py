@@ -40,7 +40,7 @@ from kvnode.protocol.backup.snapshots import (
 )
 from kvnode.protocol.messages import Done, Error, Failed
 from kvnode.protocol.redis.databases import PAGES_HEADER
-from kvnode.protocol.redis.pages import has_head
+from kvnode.protocol.redis.pages import has_groups, has_head
 from kvnode.protocol.types import ClientId, Millis, WallMillis
 
 HintCopies = Callable[[], list[dict[bytes, Hint]]]
@@ -53,7 +53,7 @@ FAILURES = (Unreadable, ScratchFailed, msgspec.MsgspecError)
 
 
 class OlderReader(Exception):
-    """The snapshot has large collections, and its reader would take their pages for keys."""
+    """The snapshot has something that its reader would misread. The text says what."""
 
 
 class Snapshot(Struct):
@@ -70,6 +70,7 @@ class Snapshot(Struct):
     fenced: bool = True
     names_damaged: bool = False
     knows_pages: bool = False
+    knows_groups: bool = False
     hints: list[dict[bytes, Hint]] = []
     view: FrozenView | None = None
     """Made when it is first needed: after the writes of its turn, and before any later ones."""
@@ -114,6 +115,7 @@ class OpenSnapshots:
                 due=local.now + ask.fence_ms,
                 annotations=self._annotations(),
                 knows_pages=ask.knows_pages,
+                knows_groups=ask.knows_groups,
             )
             self.open[ask.snapshot] = snapshot
         lost_here = tuple(sorted(snapshot.lost))
@@ -165,9 +167,8 @@ class OpenSnapshots:
             if ask.after < view.merged:
                 return self._refuse(client, ask.rid, "the pages of a snapshot are read in order")
             return local.outbox.send(client, self._page_or_wait(snapshot, ask))
-        except OlderReader:
-            text = "it has large collections or streams: upgrade kvctl to 0.5.0 or later"
-            return self._refuse(client, ask.rid, text)
+        except OlderReader as error:
+            return self._refuse(client, ask.rid, str(error))
         except FAILURES as error:
             return self._refuse(client, ask.rid, self._drop_failed(ask.snapshot, error))
 
@@ -217,7 +218,13 @@ class OpenSnapshots:
             key.startswith(PAGES_HEADER) or has_head(row[HEAD_BYTES:])
             for key, row in registers.items()
         ):
-            raise OlderReader
+            raise OlderReader(
+                "it has large collections or streams: upgrade kvctl to 0.5.0 or later"
+            )
+        if not self.open[ask.snapshot].knows_groups and any(
+            has_groups(row[HEAD_BYTES:]) for row in registers.values()
+        ):
+            raise OlderReader("it has consumer groups: upgrade kvctl to 0.6.0 or later")
         if view.selected is None:
             registers = {
                 k: msgspec.msgpack.encode(decode_register(r)) for k, r in registers.items()

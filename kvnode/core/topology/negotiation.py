@@ -23,6 +23,7 @@ import msgspec
 from kvnode import config
 from kvnode.protocol.codec import MEMBER_PROTOCOL, OLDEST_PROTOCOL, Greeting
 from kvnode.protocol.names import protocol_range
+from kvnode.protocol.redis.pages import GROUPS_PROTOCOL
 from kvnode.protocol.types import NodeId
 
 RANGES = "protocol-ranges"
@@ -92,7 +93,8 @@ class Negotiation:
                 "cannot work together. Upgrade all members to one release before any gets the next"
             )
         if not greeting.knows_any(self.floor, self._newest):
-            return f"{theirs}, and cannot read the large collections of this cluster: upgrade it"
+            stored = "consumer groups" if self.floor >= GROUPS_PROTOCOL else "large collections"
+            return f"{theirs}, and cannot read the {stored} of this cluster: upgrade it"
         behind = [p for p, heard in self._counted().items() if heard.known[1] < greeting.known[0]]
         if not behind:
             return ""

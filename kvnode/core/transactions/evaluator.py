@@ -30,7 +30,7 @@ from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.scriptclock import ScriptClock, time_of
 from kvnode.protocol.messages import Error, Failed
 from kvnode.protocol.redis.databases import TABLES_HEADER
-from kvnode.protocol.redis.pages import PAGED_PROTOCOL
+from kvnode.protocol.redis.pages import GROUPS_PROTOCOL, PAGED_PROTOCOL
 from kvnode.protocol.transactions import Transact
 from kvnode.protocol.types import Address, Time, WallMillis
 
@@ -151,6 +151,7 @@ class Evaluator:
         job.seed = batch.seed = batch.seed or job.rid
         job.page_bytes = local.settings.page_bytes
         job.may_page = local.protocol >= PAGED_PROTOCOL
+        job.may_group = local.protocol >= GROUPS_PROTOCOL
         job.disk_full = bool(local.store.fullness or local.peers.full)
         job.pages = batch.pages
         job.bytes_max = ask.bytes_max(local.settings) if len(steps) == 1 else config.GROUP_BYTES_MAX

@@ -15,7 +15,7 @@ databases.py     MOVE, COPY and the flushes
 scripts/         EVAL and its relatives, and what a script's commands do
 pubsub.py        PUBLISH, PUBSUB, and the subscriptions of a connection
 blocking.py      BLPOP and its relatives
-xread.py         XREAD, which may wait, too
+xread.py         XREAD and XREADGROUP, which may wait, too
 transaction.py   MULTI and EXEC as one request
 answers.py       replies that need neither node nor connection: settings, users, names
 about.py         what a node tells of itself: INFO, TIME and the like

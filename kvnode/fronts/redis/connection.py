@@ -604,11 +604,11 @@ class RedisConnection(Connection):
         if self.mode != STRONG:
             return in_mode(Run(command[1], command[0].upper()), self.mode, reads=False)
         try:
-            if spec.name == "xread":
-                read = xread.StreamRead(command[1:], self.version)
+            if spec.name in xread.READS:
+                read = xread.READS[spec.name](command[1:], self.version)
                 if read.timeout_ms is None or not waits:
                     return in_database(read.at_once(), self.db)
-                return xread.BlockingRead(read, self.db, self._listen(), self.number).request()
+                return read.waiting(self.db, self._listen(), self.number)
             pop = blocking.parse(spec.name, command[1:])
             if not waits:
                 return in_database(pop.at_once, self.db)

@@ -52,6 +52,8 @@ def request_of(spec: Spec, args: Args, seed: int) -> Request:
         return Known(refused.problem)
     if spec.handler is Handler.SEVERAL:
         return _across(name, args)
+    if spec.handler is Handler.GROUP:
+        return Run(args[spec.first - 1], name, tuple(args[spec.first - 1 :]))
     if spec.last < 0:
         return _counting(name, args)
     seeded = (b"%d" % seed,) if "random" in spec.flags else ()

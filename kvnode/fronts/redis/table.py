@@ -20,6 +20,8 @@ class Handler(Enum):
     """A `Function` of one key, in `functions/`. A command with several keys adds up its replies."""
     PAGED = "streams"
     """The same, but it always runs where the pages of large collections can be read and written."""
+    GROUP = "xgroup xinfo pending"
+    """The same as `PAGED`, with the client's name for the key as its first argument."""
     SEVERAL = "combining moves"
     """A function of several keys, in `functions/`."""
     KEYED = "keyed"
@@ -42,8 +44,10 @@ class Handler(Enum):
     """Nothing but its subcommands, or their list."""
 
 
-ON_KEYS = (Handler.FUNCTION, Handler.PAGED, Handler.SEVERAL, Handler.KEYED)
+ON_KEYS = (Handler.FUNCTION, Handler.PAGED, Handler.GROUP, Handler.SEVERAL, Handler.KEYED)
 """`keyed.py` makes the requests of these."""
+XREAD_OPTIONS = {b"COUNT": 2, b"BLOCK": 2, b"GROUP": 3, b"NOACK": 1}
+"""How many words each has."""
 _HANDLERS = {owner: handler for handler in Handler for owner in handler.value.split()}
 
 
@@ -86,8 +90,10 @@ class Spec(NamedTuple):
     def keys(self, command: Sequence[bytes]) -> list[bytes]:
         """The keys in a command."""
         if self.owner == "xread":
-            words = [*map(bytes.upper, command), b"STREAMS"]
-            streams = command[words.index(b"STREAMS") + 1 :]
+            at = 1
+            while at < len(command) and (word := command[at].upper()) != b"STREAMS":
+                at += XREAD_OPTIONS.get(word, 1)
+            streams = command[at + 1 :]
             return list(streams[: len(streams) // 2])
         end = self.last + 1 if self.last >= 0 else len(command) + self.last + 1
         keys = list(command[self.first : end : self.step]) if self.first else []
@@ -264,6 +270,24 @@ xlen       2 readonly,fast                 1 1 1 read  db streams.xlen      How 
 xrange    -4 readonly                      1 1 1 read  db streams.xrange    The entries between two ids
 xrevrange -4 readonly                      1 1 1 read  db streams.xrevrange The entries between two ids, from the newest
 xread     -4 readonly,blocking,movablekeys 0 0 0 read  db xread.StreamRead  Reads or awaits the entries after given ids
+xsetid    -3 write,fast                    1 1 1 write db streams.xsetid    Sets the last id and the counters
+
+stream
+xreadgroup            -7 write,blocking,movablekeys 0 0 0 write db xread.GroupRead Reads or awaits entries for a consumer of a group
+xack                  -4 write,fast 1 1 1 write db pending.xack          Acknowledges pending entries
+xpending              -3 readonly   1 1 1 read  db pending.xpending      The entries that were delivered and not acknowledged
+xclaim                -6 write,fast 1 1 1 write db pending.xclaim        Gives pending entries to another consumer
+xautoclaim            -6 write,fast 1 1 1 write db pending.xautoclaim    Finds idle pending entries, and claims them
+xgroup                -2 -          0 0 0 read  -  -                     The consumer groups of a stream
+xgroup|create         -5 write      2 2 1 write db xgroup.create         Creates a group
+xgroup|setid          -5 write      2 2 1 write db xgroup.setid          Sets the last delivered id of a group
+xgroup|destroy         4 write      2 2 1 write db xgroup.destroy        Removes a group
+xgroup|createconsumer  5 write      2 2 1 write db xgroup.createconsumer Creates a consumer
+xgroup|delconsumer     5 write      2 2 1 write db xgroup.delconsumer    Removes a consumer and its pending entries
+xinfo                 -2 -          0 0 0 read  -  -                     Facts about a stream
+xinfo|stream          -3 readonly   2 2 1 read  db xinfo.stream          The length, ids and counters of a stream
+xinfo|groups           3 readonly   2 2 1 read  db xinfo.groups          The groups of a stream
+xinfo|consumers        4 readonly   2 2 1 read  db xinfo.consumers       The consumers of a group
 
 scripting
 eval           -3 keys@2          0 0 0 write db  scripts.by_source       Runs a Lua script

@@ -11,7 +11,7 @@ _MISSING = """
 bitop dump geoadd geodist geohash geopos georadius georadius_ro georadiusbymember
 georadiusbymember_ro geosearch geosearchstore hexpire hexpireat hexpiretime hgetdel hgetex hpersist
 hpexpire hpexpireat hpexpiretime hpttl hsetex httl lastsave lolwut migrate pfadd pfcount pfmerge
-restore sort sort_ro swapdb xack xautoclaim xclaim xgroup xinfo xpending xreadgroup xsetid
+restore sort sort_ro swapdb
 """
 """Those that a script of Redis may call."""
 _NOT_IN_SCRIPTS = """

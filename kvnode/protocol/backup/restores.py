@@ -86,6 +86,8 @@ class RestoreState(Wire, frozen=True, tag=116):
     """Why a block that it had taken was not stored."""
     knows_pages: bool = False
     """Whether it can read large collections."""
+    knows_groups: bool = False
+    """The same for consumer groups."""
 
 
 class BeginRestore(Wire, frozen=True, tag=117):
@@ -95,6 +97,8 @@ class BeginRestore(Wire, frozen=True, tag=117):
 
     rid: Rid
     progress: RestoreProgress
+    has_groups: bool = False
+    """Whether the backup has consumer groups. The node does not look into its blocks."""
 
 
 class RestoreBlock(Wire, frozen=True, tag=118):

@@ -39,6 +39,8 @@ class OpenSnapshot(Wire, frozen=True, tag=110):
     """Partitions whose rows are wanted even if this node reports them as lost."""
     knows_pages: bool = False
     """Whether the reader marks a file that has large collections. If not, it is refused at the first."""
+    knows_groups: bool = False
+    """Whether it can read consumer groups. If not, it is refused at the first."""
 
 
 class SnapshotOpened(Wire, frozen=True, tag=111):

@@ -198,13 +198,8 @@ def test_every_other_function_can_write() -> None:
         if FUNCTIONS.apply(name, args.encode().split(), before, NOW).content is not None
     }
     missing = FUNCTIONS.single.keys() - FUNCTIONS.reads - wrote
-    # Their arguments are made, not typed.
-    assert missing <= {b"kv:exec", b"kv:swap", b"ddb:write"} | {
-        b"XADD",
-        b"XDEL",
-        b"XTRIM",
-        b"kv:append",
-    }, missing
+    # Their arguments are made, not typed; or they write only where there are pages.
+    assert missing <= {b"kv:exec", b"kv:swap", b"ddb:write", *FUNCTIONS.paged}, missing
 
 
 def test_a_cas_does_not_fit_behind_a_write_in_the_same_round():

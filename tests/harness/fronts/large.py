@@ -36,6 +36,17 @@ LINES = {
         XADD k next m m; XADD k next m m; XADD k next m m; XADD k next m m m m; XLEN k; XDEL k id id id
         XADD k (MAXLEN 60|NOMKSTREAM) next m m; XTRIM k (MAXLEN 50|MINID old); XRANGE k - +
         (XRANGE|XREVRANGE) k id id [COUNT few]; XREAD [COUNT few] STREAMS k k id id""",
+    "groups": """
+        XADD k next m m; XADD k next m m; XADD k next m m; XADD k next m m; XADD k next m m
+        XADD k next m m; XADD k MAXLEN 40 next m m; (XDEL k id|XTRIM k MINID old|XLEN k)
+        XGROUP CREATE k g (0|0|$|id) [MKSTREAM] [ENTRIESREAD few]; XGROUP CREATE k g 0 MKSTREAM
+        XGROUP (SETID k g id|SETID k g 0 ENTRIESREAD few|DESTROY k g|CREATECONSUMER k g c|DELCONSUMER k g c)
+        XREADGROUP GROUP g c [COUNT few] STREAMS k >; XREADGROUP GROUP g c [COUNT few] STREAMS k (0|id)
+        XREADGROUP GROUP g c COUNT few [NOACK] STREAMS k k > (>|id); XACK k g id id id; XPENDING k g
+        XPENDING k g [IDLE 0|IDLE 500000] (-|id) (+|id) few [c]
+        XCLAIM k g c (0|500000) id id id [IDLE 900000|TIME 5] [RETRYCOUNT few] [JUSTID] [LASTID id]
+        XCLAIM k g c 0 id id FORCE [JUSTID]; XAUTOCLAIM k g c (0|500000) (-|id) [COUNT few] [JUSTID]
+        XINFO (STREAM k|GROUPS k|CONSUMERS k g); XINFO STREAM k FULL [COUNT 0|COUNT few]""",
 }
 ON_KEYS = "RENAME k k; COPY k k REPLACE; COPY k k REPLACE; DEL k; TYPE k; EXPIRE k 9999; PERSIST k"
 UNORDERED = set(b"HGETALL HKEYS HVALS HRANDFIELD SMEMBERS SUNION SINTER SDIFF SRANDMEMBER".split())
@@ -73,6 +84,8 @@ class LargeCommands:
         self._time += name == b"next" and draw.random() < 0.7
         choices = {
             b"k": lambda: [draw.choice((b"a", b"a", b"b"))],
+            b"g": lambda: [draw.choice((b"g", b"g", b"g", b"", b"{other}"))],
+            b"c": lambda: [draw.choice((*MEMBERS[:5], MEMBERS[-1]))],
             b"m": lambda: many[:1],
             b"n": lambda: [b"%d" % draw.randint(-90, 90)],
             b"few": lambda: [b"%d" % draw.randint(1, 12)],

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from random import Random
+from typing import Any
+
+import hiredis
 
 from kvnode.core.functions import Content, Outcome, Problem, Reply, Simple
 from kvnode.core.functions.content import NEEDS_PAGES, Refused
@@ -14,7 +17,8 @@ from kvnode.core.values.cursors import cursor_of
 from kvnode.fronts.common.asking import Ask, Question, Run, Together, Walk
 from kvnode.fronts.common.connection import Connection
 from kvnode.fronts.protocols import FUNCTIONS
-from kvnode.protocol.redis.databases import STORED, client_key, split_key
+from kvnode.fronts.redis.connection import RedisConnection
+from kvnode.protocol.redis.databases import PAGES_HEADER, STORED, client_key, split_key
 from kvnode.protocol.redis.pages import digest_of_page
 from kvnode.protocol.redis.patterns import matches
 from kvnode.protocol.transactions import SCRIPT
@@ -157,3 +161,20 @@ class OneDict:
             output += due.output
             open_questions += due.questions
         return output
+
+
+class Store(OneDict):
+    """A node with pages of some size, and one connection to it."""
+
+    def __init__(self, page_bytes: int = 64) -> None:
+        super().__init__(page_bytes=page_bytes)
+        self._connection = RedisConnection(1)
+
+    def __call__(self, *words: Any) -> Any:
+        reader = hiredis.Reader(replyError=str)
+        reader.feed(self.serve(self._connection, hiredis.pack_command(words)))
+        return reader.gets()
+
+    @property
+    def pages(self) -> dict[bytes, bytes | None]:
+        return {key: c.value for key, c in self.contents.items() if key.startswith(PAGES_HEADER)}

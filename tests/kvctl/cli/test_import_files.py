@@ -85,7 +85,7 @@ def test_each_form_is_read_however_it_was_saved(form: str) -> None:
         (b"a\t1\t-\t1\n", "no line names the columns"),
         (b"KEY\tVALUE\tKIND\tSIBLINGS\na\t1\t-\t1\n", "export -o tsv"),
         (b'{"encoding":"utf-8","key":"a","schema":"kvctl.scan/v1"}', "not an export"),
-        (b'{"format":"kvctl.export","version":4}\n', "version 4"),
+        (b'{"format":"kvctl.export","version":5}\n', "version 5"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )

@@ -114,7 +114,9 @@ class Paging:
     def run(self, steps: Sequence[KeyedStep], held: Changes) -> tuple[tuple[Reply, ...], Changes]:
         """The replies and changes of commands, whatever their size. Raises `PagesMissing` and `Refused`."""
         try:
-            replies, changes = self._functions.run(steps, held, self._apply, self._job.bytes_max)
+            replies, changes = self._functions.run(
+                steps, held, self._apply, self._job.bytes_max, self._job.wall
+            )
         except OverBudget:
             self._exceeded = True  # a script may catch the error
             raise
@@ -130,7 +132,7 @@ class Paging:
         """One step beside a script. Raises `Refused` if that fails as a whole."""
         own = {key: held[key] for key in (step.key, *step.more)}
         try:
-            reply, changes = self._functions.run_step(step, own, self._apply)
+            reply, changes = self._functions.run_step(step, own, self._apply, self._job.wall)
         except PagesMissing:
             return None, {}
         for key, content in changes.items():
@@ -147,7 +149,9 @@ class Paging:
         own, written = dict(held), Changes()
         for step in steps:
             try:
-                reply, changes = self._functions.run_step(KeyStep(*step), own, self._apply)
+                reply, changes = self._functions.run_step(
+                    KeyStep(*step), own, self._apply, self._job.wall
+                )
             except PagesMissing:
                 reply, changes = None, {}
             for key, content in changes.items():
@@ -207,7 +211,7 @@ class Paging:
                 raise self.too_large(name, too_large(job.pair_bytes_max, content.kind))
         elif paged.head is None and not job.may_page:
             raise Refused(NOT_UPGRADED)
-        elif not job.may_group and paged.has_groups:
+        elif not job.may_group and _gets_first_group(paged):
             raise Refused(NO_GROUPS_YET)
         if paged.largest > self._element_bytes_max:
             text = f"an element has {paged.largest} bytes, and may have {self._element_bytes_max} bytes"
@@ -314,6 +318,10 @@ class Paging:
             head = replace(head, max_deleted_id=paged.max_deleted_id)
         value = pack_head(head, size)
         return {key: content._replace(value=value, kind=HEAD | paged.kind), **writer.pages}
+
+
+def _gets_first_group(paged: Paged) -> bool:
+    return paged.has_groups and (paged.head is None or len(paged.head.roots) < len(paged.trees))
 
 
 def _owners(large: Mapping[bytes, Paged], changes: Changes) -> dict[bytes, bytes]:

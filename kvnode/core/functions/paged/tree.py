@@ -316,6 +316,45 @@ class Tree(Struct, frozen=True, kw_only=True):
                 insort(changed, entry)
         return changed
 
+    # ---- what a read would cost; none of these reads a leaf ---------------------------------
+
+    def size_around(self, ranks: range) -> int:
+        """The bytes of the pages that have the entries at these positions."""
+        before = len(self.left)
+        return self._size_around(self.root, self.height, ranks.start - before, ranks.stop - before)
+
+    def _size_around(self, items: Items, height: int, start: int, stop: int) -> int:
+        if not height:
+            return 0
+        size = 0
+        for place, child in enumerate(items):
+            if start < child.count and stop > 0:
+                if height == 1 or (start <= 0 and child.count <= stop):
+                    size += child.size
+                else:
+                    below = self.below(items, place, height)
+                    size += self._size_around(below, height - 1, start, stop)
+            start -= child.count
+            stop -= child.count
+        return size
+
+    def size_at(self, starts: list[bytes]) -> int:
+        """The bytes of the pages where the entries belong that begin with these `first_bytes`."""
+        return self._size_at(self.root, self.height, starts) if self.height else 0
+
+    def _size_at(self, children: Items, height: int, starts: list[bytes]) -> int:
+        groups: dict[int, list[bytes]] = {}
+        for start in starts:
+            place = max(bisect_right(children, start, key=_first) - 1, 0)
+            groups.setdefault(place, []).append(start)
+        if height == 1:
+            return sum(children[place].size for place in groups)
+
+        def visit(place: int, group: list[bytes]) -> int:
+            return self._size_at(self.below(children, place, height), height - 1, group)
+
+        return sum(each_of(visit, groups.items()))
+
     def page_numbers(self, but: frozenset[int] = frozenset()) -> list[int]:
         """The pages of a stored tree, except some and all below them. It reads no leaf."""
         numbers: list[int] = []

@@ -9,6 +9,7 @@ hashes.py      HSET, HGET and their relatives
 lists.py, sets.py, zsets.py   the same for lists, sets and sorted sets
 ranking.py     the members of a sorted set by their ranks
 streams.py     XADD, XRANGE and their relatives
+groups/        the commands on their consumer groups
 collection.py  what those four share: unpacking, ranges, scans, random picks
 combining.py   LMOVE, SUNION, ZINTERSTORE and the like, on several collections
 moves.py       RENAME, COPY and MSETNX, where one key depends on another

@@ -25,7 +25,8 @@ from kvnode.fronts.redis.functions import (
     strings,
     zsets,
 )
-from kvnode.fronts.redis.table import SPECS, code_in
+from kvnode.fronts.redis.functions.groups import delivery, pending, xgroup, xinfo
+from kvnode.fronts.redis.table import SPECS, Handler, code_in
 from kvnode.protocol.redis.kinds import LIST, SET, ZSET
 from kvnode.protocol.types import HASH
 
@@ -38,6 +39,7 @@ def _of_one_key(*modules: ModuleType) -> dict[bytes, Function]:
     for name, function in code_in(*modules).items():
         spec = SPECS[name]
         least = abs(spec.arity) - 1 - spec.first + ("random" in spec.flags)
+        least += spec.handler is Handler.GROUP
         most = least if spec.arity > 0 or spec.last < 0 else None
         if name.upper().encode() not in builtin.SINGLE:
             rows.append((name.upper().encode(), function, least, most))
@@ -45,12 +47,17 @@ def _of_one_key(*modules: ModuleType) -> dict[bytes, Function]:
 
 
 _STEPS = _of_one_key(builtin, strings, bits, expiry, keys, hashes, lists, sets, zsets)
-_PAGED = _of_one_key(streams)
+_PAGED = _of_one_key(streams, xgroup, xinfo, pending)
 _SEVERAL = {name.upper().encode(): code for name, code in code_in(combining, moves).items()}
 
 # What the code of other rows asks of the node.
 _STEPS |= table((b"OBJECT", keys.describe, 1, 1))
 _PAGED |= table((b"kv:size", keys.size, 0, 0), (streams.READ_AFTER, streams.read_after, 2, 2))
+_PAGED |= table(
+    (delivery.READ_ONE, delivery.read_one, delivery.ARGUMENTS, delivery.ARGUMENTS),
+    (delivery.COUNT_NEW, delivery.count_new, 2, 2),
+)
+_SEVERAL[delivery.READ_SEVERAL] = delivery.read_several
 _SEVERAL |= {b"COPY": moves.copy, b"MSETNX": moves.msetnx, b"LCS": lcs.lcs_under_locks}
 
 _READONLY = {name.upper().encode() for name, spec in SPECS.items() if "readonly" in spec.flags}
@@ -75,7 +82,9 @@ def _is_plain_set(args: Sequence[bytes]) -> bool:
 DECLARED = FunctionSet(
     steps=_STEPS,
     several=_SEVERAL,
-    reads=(_READONLY & {*_STEPS, *_PAGED}) | {b"OBJECT", b"kv:size", streams.READ_AFTER},
+    reads=(_READONLY & {*_STEPS, *_PAGED})
+    | {b"OBJECT", b"kv:size", streams.READ_AFTER, delivery.COUNT_NEW},
+    timed={delivery.READ_SEVERAL},
     blind={b"SET": _is_plain_set, b"SETEX": always, b"PSETEX": always, b"UNLINK": always},
     paged=_PAGED,
     unpacked=_KINDS,

@@ -1,6 +1,6 @@
-"""The stream commands of Redis on one key, without consumer groups.
+"""The stream commands of Redis on one key. `groups/` has those on consumer groups.
 
-Promises: each answers as Redis 7.2 does; ids only rise, also after a delete. A stream without entries
+Promises: each answers as Redis 7.2 does; only XSETID lowers the last id. A stream without entries
 still exists. Never: keeps more than it is asked to: `~` trims as exactly as its LIMIT allows.
 
 An id is one number here: the milliseconds above 64 bits, and the sequence below.
@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from kvnode.core.functions.content import (
     NEEDS_PAGES,
     NO_ARRAY,
+    OK,
     SYNTAX,
     WRONG_TYPE,
     Content,
@@ -32,8 +33,10 @@ from kvnode.core.functions.paged.entries import Paged, paged_in
 from kvnode.core.functions.paged.streamparts import with_entries
 from kvnode.core.functions.paged.tree import each_of
 from kvnode.core.functions.paged.views import empty
+from kvnode.fronts.redis.functions.moves import NO_KEY
 from kvnode.protocol.redis.kinds import HEAD, STREAM, STREAM_ID_BYTES
 from kvnode.protocol.redis.pages import unpack_leaf
+from kvnode.protocol.redis.streams import NO_ID
 
 READ_AFTER = b"kv:xread"
 PART_MAX, ID_MAX = (1 << 64) - 1, (1 << 128) - 1
@@ -64,11 +67,17 @@ def parse_id(text: bytes, sequence: int = 0) -> int:
     return millis << 64 | sequence
 
 
-def _text(entry_id: int) -> bytes:
+def stored_id(text: bytes) -> bytes:
+    """The same as it is stored. Raises `Refused`."""
+    return parse_id(text).to_bytes(STREAM_ID_BYTES)
+
+
+def id_text(entry_id: int) -> bytes:
+    """An id as clients see it."""
     return b"%d-%d" % divmod(entry_id, 1 << 64)
 
 
-def _stream(content: Content) -> Paged:
+def stream_in(content: Content) -> Paged:
     """The stream in a key; an empty one if there is no value."""
     if content.value is None:
         return empty(STREAM)
@@ -78,7 +87,7 @@ def _stream(content: Content) -> Paged:
     return paged
 
 
-def _rank(stream: Paged, entry_id: int) -> int:
+def rank_of(stream: Paged, entry_id: int) -> int:
     """How many entries have a lower id."""
     tree = stream.trees[0]
     if entry_id > int.from_bytes(stream.last_id):
@@ -86,15 +95,18 @@ def _rank(stream: Paged, entry_id: int) -> int:
     return tree.rank(entry_id.to_bytes(STREAM_ID_BYTES)) if entry_id else 0
 
 
-def _entries(stream: Paged, ranks: range) -> tuple[Reply, ...]:
+def entries_at(stream: Paged, ranks: range) -> tuple[Reply, ...]:
     """Those at consecutive ranks, which may run backwards, as a reply."""
     if not ranks:
         return ()
     low, high = sorted((ranks[0], ranks[-1]))
-    return tuple(
-        (_text(int.from_bytes(each[:STREAM_ID_BYTES])), tuple(unpack_leaf(each[STREAM_ID_BYTES:])))
-        for each in stream.trees[0].slice(low, high + 1)[:: ranks.step]
-    )
+    return tuple(map(shown_entry, stream.trees[0].slice(low, high + 1)[:: ranks.step]))
+
+
+def shown_entry(entry: bytes) -> Reply:
+    """A stored entry as a reply."""
+    fields = tuple(unpack_leaf(entry[STREAM_ID_BYTES:]))
+    return id_text(int.from_bytes(entry[:STREAM_ID_BYTES])), fields
 
 
 def _without(stream: Paged, start: int, stop: int) -> Paged:
@@ -107,10 +119,10 @@ def _without(stream: Paged, start: int, stop: int) -> Paged:
 
 def xlen(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """XLEN."""
-    return Outcome(len(_stream(content).trees[0]))
+    return Outcome(len(stream_in(content).trees[0]))
 
 
-def _bound(text: bytes, *, upper: bool) -> int:
+def range_bound(text: bytes, *, upper: bool) -> int:
     """The first or the last id of a range."""
     if text in (b"-", b"+"):
         return 0 if text == b"-" else ID_MAX
@@ -125,28 +137,28 @@ def _bound(text: bytes, *, upper: bool) -> int:
 def _range(step: int) -> Function:
     def xrange(content: Content, args: Sequence[bytes], now: int) -> Outcome:
         low, high = args[:2][::step]
-        first, last, count = _bound(low, upper=False), _bound(high, upper=True), None
+        first, last, count = range_bound(low, upper=False), range_bound(high, upper=True), None
         rest = iter(args[2:])
         for word in rest:
             value = next(rest, None)
             if value is None or word.upper() != b"COUNT":
                 raise Refused(SYNTAX)
             count = max(integer(value), 0)
-        stream = _stream(content)
+        stream = stream_in(content)
         if count == 0 and content.value is not None:
             return Outcome(NO_ARRAY)
-        ranks = range(*each_of(_rank, [(stream, first), (stream, last + 1)]))
-        return Outcome(_entries(stream, ranks[::step][:count]))
+        ranks = range(*each_of(rank_of, [(stream, first), (stream, last + 1)]))
+        return Outcome(entries_at(stream, ranks[::step][:count]))
 
     return xrange
 
 
 def read_after(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """`kv:xread`: takes an id or `$`, and a count or 0. Gives that id, and the entries after it."""
-    stream = _stream(content)
+    stream = stream_in(content)
     after = int.from_bytes(stream.last_id) if args[0] == b"$" else parse_id(args[0])
-    ranks = range(_rank(stream, after + 1), len(stream.trees[0]))
-    return Outcome((_text(after), _entries(stream, ranks[: integer(args[1]) or None])))
+    ranks = range(rank_of(stream, after + 1), len(stream.trees[0]))
+    return Outcome((id_text(after), entries_at(stream, ranks[: integer(args[1]) or None])))
 
 
 # ---- writing -----------------------------------------------------------------------------------
@@ -206,7 +218,7 @@ class TrimOptions(Struct):
         if self.max_length is not None:
             count = max(len(stream.trees[0]) - self.max_length, 0)
         else:
-            count = _rank(stream, self.min_id or 0)
+            count = rank_of(stream, self.min_id or 0)
         return min(count, self.limit or count)
 
 
@@ -238,7 +250,7 @@ def xadd(content: Content, args: Sequence[bytes], now: int) -> Outcome:
         raise Refused(wrong_number("xadd"))
     if allowed.stop == 1:
         raise Refused(ZERO_ID)
-    stream = _stream(content)
+    stream = stream_in(content)
     if content.value is None and not options.creates:
         return Outcome(None)
     entry_id = max(allowed.start, int.from_bytes(stream.last_id) + 1)
@@ -246,7 +258,7 @@ def xadd(content: Content, args: Sequence[bytes], now: int) -> Outcome:
         raise Refused(NO_MORE_IDS if entry_id > ID_MAX else OLD_ID)
     packed = entry_id.to_bytes(STREAM_ID_BYTES)
     stream = replace(with_entries(stream, {packed: fields}), last_id=packed)
-    return Outcome(_text(entry_id), _without(stream, 0, options.excess(stream)).within(content))
+    return Outcome(id_text(entry_id), _without(stream, 0, options.excess(stream)).within(content))
 
 
 def xtrim(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -255,18 +267,18 @@ def xtrim(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     if options.read(args, adding=False):
         raise Refused(SYNTAX)
     options.check(adding=False)
-    stream = _stream(content)
+    stream = stream_in(content)
     count = options.excess(stream)
     return Outcome(count, _without(stream, 0, count).within(content) if count else None)
 
 
 def xdel(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """XDEL: how many of the entries were there."""
-    stream = _stream(content)
+    stream = stream_in(content)
     if content.value is None:
         return Outcome(0)
     ids = sorted(set(map(parse_id, args)), reverse=True)
-    ranks = each_of(_rank, [(stream, bound) for each in ids for bound in (each, each + 1)])
+    ranks = each_of(rank_of, [(stream, bound) for each in ids for bound in (each, each + 1)])
     spans = zip(ids, ranks[::2], ranks[1::2], strict=True)
     found = {entry_id: start for entry_id, start, stop in spans if start < stop}
     for rank in found.values():
@@ -274,6 +286,41 @@ def xdel(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     highest = max(found, default=0).to_bytes(STREAM_ID_BYTES)
     stream = replace(stream, max_deleted_id=max(stream.max_deleted_id, highest))
     return Outcome(len(found), stream.within(content) if found else None)
+
+
+def _too_small(what: str, than: str) -> Refused:
+    return Refused(Problem(f"ERR The {what} specified in XSETID is smaller than {than}"))
+
+
+def xsetid(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """XSETID key id [ENTRIESADDED n] [MAXDELETEDID id]."""
+    last_id, added, deleted = stored_id(args[0]), None, NO_ID
+    rest = iter(args[1:])
+    for word in rest:
+        match word.upper(), next(rest, None):
+            case b"ENTRIESADDED", bytes(value):
+                if (added := integer(value)) < 0:
+                    raise Refused(Problem("ERR entries_added must be positive"))
+            case b"MAXDELETEDID", bytes(value):
+                if (deleted := stored_id(value)) > last_id:
+                    raise _too_small("ID", "the provided max_deleted_entry_id")
+            case _:
+                raise Refused(SYNTAX)
+    if content.value is None:
+        raise Refused(NO_KEY)
+    stream = stream_in(content)
+    length = len(stream.trees[0])
+    if last_id < stream.max_deleted_id:
+        raise _too_small("ID", "current max_deleted_entry_id")
+    if rank_of(stream, int.from_bytes(last_id) + 1) < length:
+        raise _too_small("ID", "the target stream top item")
+    if added is not None:
+        if added < length:
+            raise _too_small("entries_added", "the target stream length")
+        stream = replace(stream, removed=added - length)
+    if deleted != NO_ID:
+        stream = replace(stream, max_deleted_id=deleted)
+    return Outcome(OK, replace(stream, last_id=last_id).within(content))
 
 
 xrange = _range(1)

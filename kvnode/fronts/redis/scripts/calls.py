@@ -24,7 +24,7 @@ from kvnode.fronts.redis.functions.declared import FUNCTIONS
 from kvnode.fronts.redis.keyed import PLAIN, request_of
 from kvnode.fronts.redis.table import ON_KEYS, Handler
 from kvnode.fronts.redis.unsupported import allowed_in_scripts_of_redis
-from kvnode.fronts.redis.xread import StreamRead
+from kvnode.fronts.redis.xread import READS
 from kvnode.protocol.notifications import Publication, Topic, total_size_problem
 from kvnode.protocol.redis.databases import MARK, stored_key
 
@@ -144,8 +144,8 @@ class ScriptKeys:
             case "publish" | "spublish":
                 message = pubsub.publication(args, sharded=spec.name == "spublish")
                 return Known(READ_ONLY if self.read_only else self._publish(message))
-            case "xread":
-                return StreamRead(args).at_once()
+            case name if name in READS:
+                return READS[name](args).at_once()
             case _ if spec.handler is Handler.BLOCKING:
                 return blocking.parse(spec.name, args).at_once
             case "copy" if [word.upper() for word in args[2:]] in ([], [b"REPLACE"]):

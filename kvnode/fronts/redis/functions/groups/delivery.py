@@ -1,0 +1,132 @@
+"""What XREADGROUP does to its streams. `xread.py` parses it, and waits.
+
+Promises: an entry becomes pending in the commit that moves its group past it. Of several streams all
+are read, or none. Never: makes a backlog unreadable by its size: a read of new entries stops early.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from itertools import pairwise
+
+from kvnode import config
+from kvnode.core.functions.content import (
+    NO_ARRAY,
+    SYNTAX,
+    Changes,
+    Content,
+    Outcome,
+    Problem,
+    Refused,
+    Reply,
+)
+from kvnode.core.functions.integers import INT_MAX, integer
+from kvnode.core.functions.paged.entries import Paged
+from kvnode.core.functions.paged.groups import GroupView
+from kvnode.core.functions.paged.tree import each_of
+from kvnode.fronts.redis.functions.groups.shared import (
+    NO_KEY_OR_GROUP,
+    Args,
+    ReadCounter,
+    entries_with,
+    group_in,
+    note_consumer,
+    outcome_of,
+    shown_id,
+)
+from kvnode.fronts.redis.functions.streams import ID_MAX, parse_id, rank_of, shown_entry
+from kvnode.protocol.redis.streams import STREAM_ID_BYTES, ConsumerGroup, PendingEntry
+
+READ_ONE, READ_SEVERAL, COUNT_NEW = b"kv:xreadgroup", b"kv:xreadgroups", b"kv:xnew"
+NEW = b">"
+ARGUMENTS = 6
+"""For each stream: its name, the group, the consumer, an id or `>`, a count or 0, and NOACK or nothing."""
+
+MISSING = NO_KEY_OR_GROUP + " in XREADGROUP with GROUP option"
+NO_LAST_ID = Problem(
+    "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this "
+    "consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just "
+    "return an empty result set."
+)
+
+
+def _new_ranks(stream: Paged, group: ConsumerGroup) -> range:
+    return range(rank_of(stream, int.from_bytes(group.last_id) + 1), len(stream.trees[0]))
+
+
+def count_new(content: Content, args: Args, now: int) -> Outcome:
+    """`kv:xnew`: how many entries a group has yet to get."""
+    view, group = group_in(content, args, MISSING)
+    return Outcome(len(_new_ranks(view.stream, group)))
+
+
+def read_one(content: Content, args: Args, now: int, streams: int = 1) -> Outcome:
+    """`kv:xreadgroup`: the entries, or null if there are no new ones. `streams`: those of the command."""
+    view, group = group_in(content, args, MISSING)
+    consumer, after, count_text, no_ack = args[2:]
+    count = max(integer(count_text), 0) or None
+    if after != NEW:
+        return outcome_of(_read_again(view, consumer, after, count, now), view, content)
+    entries = _first_entries(view.stream, _new_ranks(view.stream, group)[:count], streams)
+    note_consumer(view, consumer, now, active=bool(entries) and not no_ack)
+    if not entries:
+        return outcome_of(None, view, content)
+    ids = [entry[:STREAM_ID_BYTES] for entry in entries]
+    counter, entries_read = ReadCounter(view.stream), group.entries_read
+    for last_id, entry_id in pairwise([group.last_id, *ids]):
+        entries_read = counter.after_reading(entries_read, last_id, entry_id)
+    view.set_state(ids[-1], min(entries_read, INT_MAX))
+    if not no_ack:
+        view.put_pending([PendingEntry(entry_id, consumer, now, 1) for entry_id in ids])
+    return outcome_of(tuple(map(shown_entry, entries)), view, content)
+
+
+def _first_entries(stream: Paged, ranks: range, streams: int) -> list[bytes]:
+    """As many of these entries as fit this stream's share of one delivery."""
+    tree = stream.trees[0]
+    ranks = ranks[: max(config.DELIVERY_ENTRIES_MAX // streams, 1)]
+    while len(ranks) > 1 and tree.size_around(ranks) * streams > config.DELIVERY_BYTES_MAX:
+        ranks = ranks[: len(ranks) // 2]
+    return tree.slice(ranks.start, ranks.stop) if ranks else []
+
+
+def _read_again(
+    view: GroupView, consumer: bytes, after: bytes, count: int | None, now: int
+) -> Reply:
+    """A consumer's pending entries after an id. One that was deleted has no fields."""
+    if after == b"$":
+        raise Refused(NO_LAST_ID)
+    first = parse_id(after) + 1
+    note_consumer(view, consumer, now, active=False)
+    if first > ID_MAX:
+        return ()
+    ranks = view.pending_ranks(consumer, first.to_bytes(STREAM_ID_BYTES))
+    pending = view.pending_at(ranks[:count], consumer)
+    entries = entries_with(view.stream, [each.id for each in pending])
+    delivered = [
+        PendingEntry(each.id, consumer, now, min(each.deliveries + 1, INT_MAX))
+        for each in pending
+        if each.id in entries
+    ]
+    view.put_pending(delivered)
+    return tuple(
+        shown_entry(entries[each.id]) if each.id in entries else (shown_id(each.id), NO_ARRAY)
+        for each in pending
+    )
+
+
+def read_several(keys: Args, args: Args, held: Mapping[bytes, Content]) -> tuple[Reply, Changes]:
+    """`kv:xreadgroups`: takes the time, then the arguments for each stream. Gives a reply for each."""
+    if len(args) != 1 + ARGUMENTS * len(keys):
+        raise Refused(SYNTAX)
+    now, changes = integer(args[0]), Changes()
+
+    def read(place: int, key: bytes) -> Reply:
+        start = 1 + ARGUMENTS * place
+        content = changes.get(key, held[key])
+        outcome = read_one(content, args[start : start + ARGUMENTS], now, len(keys))
+        if outcome.content is not None:
+            changes[key] = outcome.content
+        return outcome.reply
+
+    return tuple(each_of(read, enumerate(keys))), changes
