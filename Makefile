@@ -64,6 +64,19 @@ test-hosts: setup
 test-peers: setup
 	$(PYTEST) -n 2 --timeout 300 -rfs tests/peers
 
+# Every type and encoding, in from real servers by URL and by file, and out again. The installed redis-server
+# takes part, and these of conda-forge, which need micromamba. Then older versions of redis-py. CI gives SERVERS= for neither.
+SERVERS ?= redis-server-6.2 redis-server-7.2 redis-server-7.4 redis-server-8.8 valkey-server-9.1
+test-moves: setup $(SERVERS:%=.venv/servers/%)
+	MOVE_SERVERS='redis-server $(foreach each,$(SERVERS),$(CURDIR)/.venv/servers/$(each)/bin/$(firstword $(subst -, ,$(each)))-server)' \
+		$(PYTEST) tests/moves $(ARGS)
+	for version in $(if $(SERVERS),5.0.0 6.0.0 7.0.0); do \
+		$(INTO) .venv/redis-py/$$version --upgrade redis==$$version && \
+		PYTHONPATH='$(CURDIR)'/.venv/redis-py/$$version TEST_ALL=1 $(PYTEST) tests/kvctl/cli/test_redis_move.py || exit; done
+
+.venv/servers/%:
+	micromamba create -q -y -p '$(CURDIR)/$@' --override-channels -c conda-forge $(subst server-,server=,$*)
+
 # Rolling upgrades, Prometheus and the systemd unit. Needs prometheus, promtool, systemd-analyze, and
 # what test-hosts needs. The long files mostly wait, so each gets a worker.
 test-ops: setup
@@ -92,8 +105,8 @@ test-apps: setup
 	cd .venv/apps && npm install --loglevel error --no-audit --no-fund --no-package-lock --ignore-scripts
 	@touch $@
 
-# Twelve real applications with default settings, each queue with 5,000 jobs (or JOBS=N).
-# Needs npm, Ruby, and Debian's apt-get for Sidekiq. arq needs an older redis-py than the others.
+# Real applications with default settings, each queue with 5,000 jobs (or JOBS=N); and more with the preset for Redis.
+# Needs npm, Ruby, cc, and Debian's apt-get for Sidekiq and ccache. arq needs an older redis-py than the others.
 INTO := $(BIN)/pip install -q --disable-pip-version-check --no-warn-conflicts --target
 test-workloads: setup .venv/workloads/done
 	$(PYTEST) --timeout 3600 --durations 0 tests/workloads $(ARGS)
@@ -105,7 +118,10 @@ bench-celery: setup .venv/workloads/done
 	rm -rf $(@D) && mkdir -p $(@D) && cp tests/workloads/package.json $(@D)
 	$(INTO) $(@D)/python -r tests/workloads/requirements.txt
 	$(INTO) $(@D)/arq -r tests/workloads/requirements-arq.txt
-	cd $(@D) && npm install --loglevel error --no-audit --no-fund --no-package-lock --ignore-scripts
+	$(INTO) $(@D)/preset -r tests/workloads/requirements-preset.txt
+	cd $(@D) && apt-get download -qq ccache $$(apt-cache depends ccache | grep -o 'libhiredis.*')
+	cd $(@D) && for package in *.deb; do dpkg -x $$package ccache && rm $$package; done
+	cd $(@D) && npm install --legacy-peer-deps --loglevel error --no-audit --no-fund --no-package-lock --ignore-scripts
 	cd $(@D) && apt-get download -qq ruby-sidekiq ruby-redis ruby-connection-pool ruby-rack
 	cd $(@D) && for package in *.deb; do dpkg -x $$package ruby; done
 	@touch $@
@@ -129,7 +145,7 @@ bench-default: setup  ## run the default benchmarks and update the manual: 20 mi
 bench-peers bench-nodes bench-commands bench-release bench-pipelines bench-steady bench-overhead bench-costs bench-counts: bench-%: setup
 	$(BENCH) $* $(FOR)
 
-bench-joins bench-starts bench-backup bench-large bench-estimates bench-beyond-memory bench-engines bench-growth: bench-%: setup
+bench-joins bench-starts bench-backup bench-moving bench-large bench-estimates bench-beyond-memory bench-engines bench-growth: bench-%: setup
 	$(BENCH) $* $(FOR)
 
 bench-applications bench-diagnose bench-faults bench-hedges bench-console bench-failures bench-healing bench-overload bench-plans bench-reshape: bench-%: setup
@@ -249,6 +265,7 @@ fuzz: setup  ## feed random input to the parsers and to real nodes
 	$(BIN)/python -m tests.harness.shell.rot
 	HYPOTHESIS_PROFILE=fuzz $(BIN)/pytest --timeout 900 tests/fronts/test_resp.py tests/fronts/test_pubsub.py
 	HISTORY_SEEDS=3000 $(BIN)/pytest tests/shell/test_history.py -k random_damage
+	RDB_SEEDS=300 $(BIN)/pytest tests/fronts/test_rdb.py
 	PAGED_SEEDS=60 $(BIN)/pytest tests/fronts/test_paged.py
 	$(BIN)/python -m tests.harness.fronts.logins
 	$(BIN)/python -m tests.harness.fronts.packets

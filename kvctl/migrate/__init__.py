@@ -4,6 +4,8 @@ migration.py   copies a database in either direction, and compares both sides. R
 values.py      a key on its way, its fingerprint, and what both sides can do
 ourside.py     a database of the cluster
 redisside.py   a database of Redis; `redisreads.py` and `rediswrites.py` have the commands of each type
+redisstreams.py  reads consumer groups from Redis
+rdbside.py     a database of an RDB file
 server.py      the URL of a Redis, and the connections to its primaries
 assessment.py  whether a move will work, for --dry-run
 tableport.py   reads and writes the items of a table through a node's DynamoDB port

@@ -6,16 +6,20 @@ Promises: it reads every key as an import would. Never: needs a cluster.
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from kvctl.client.errors import Invalid
 from kvctl.client.requests import key_bytes
 from kvctl.migrate.migration import about_key
-from kvctl.migrate.server import RedisServer
-from kvctl.migrate.values import KeyValue, MigrationSide, Unreadable, elements
+from kvctl.migrate.values import KeyValue, MigrationSource, Unreadable, elements
 from kvnode import config
 from kvnode.fronts.redis.table import SPECS
 
-SENT_BY_IMPORT = ("xinfo", "xinfo|stream", "hpttl")
+if TYPE_CHECKING:
+    from kvctl.migrate.server import RedisServer
+
+UP = "kvctl up --preset redis"
+SENT_BY_IMPORT = ("hpttl",)
 """Commands that nodes lack, and that an earlier run may have sent."""
 
 
@@ -38,8 +42,7 @@ def missing_commands(server: RedisServer) -> tuple[dict[str, int], list[str]]:
 
 def up_line(server: RedisServer) -> str:
     """The command that starts a cluster for the clients of this server."""
-    line = "kvctl up --preset redis"
-    return f"KVNODE_REDIS_CLUSTER_ENABLED=true {line}" if server.is_cluster else line
+    return f"KVNODE_REDIS_CLUSTER_ENABLED=true {UP}" if server.is_cluster else UP
 
 
 def evicts(server: RedisServer) -> bool:
@@ -63,7 +66,7 @@ class DataAssessment:
         self.left_out += 1
         self._report(f"would be left out: {what}")
 
-    def read(self, source: MigrationSide, tick: Callable[[int], None]) -> None:
+    def read(self, source: MigrationSource, tick: Callable[[int], None]) -> None:
         """Judge all keys of a database."""
         for keys in source.batches():
             for value in source.read(keys):

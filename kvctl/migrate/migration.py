@@ -6,11 +6,12 @@ repeated. Never: writes to the source, deletes a key of the target, or keeps mor
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Sequence
 
 from msgspec import Struct
 
-from kvctl.migrate.values import Fingerprint, KeyValue, MigrationSide, Unreadable
+from kvctl.migrate.values import Fingerprint, KeyValue, MigrationSide, MigrationSource, Unreadable
 from kvctl.operate.copying import BATCH_BYTES
 from kvctl.operate.parts import PartSpool
 from kvctl.output import show
@@ -42,6 +43,7 @@ class Migration:
         self._tolerance_ms = tolerance_ms
         self._overwrite = overwrite
         self.counts = MigrationCounts()
+        self.started = time.monotonic()
 
     def leave_out(self, what: str) -> None:
         """Report and count something that is not copied."""
@@ -49,7 +51,7 @@ class Migration:
         self._report(f"left out: {what}")
 
     def copy(
-        self, source: MigrationSide, target: MigrationSide, tick: Callable[[int], None]
+        self, source: MigrationSource, target: MigrationSide, tick: Callable[[int], None]
     ) -> None:
         """Copy all keys. One that is not overwritten is judged by the comparison."""
         for keys in source.batches():
@@ -85,7 +87,7 @@ class Migration:
                 self.leave_out(about_key(db, value.key, refusals[value.key]))
 
     def compare(
-        self, source: MigrationSide, target: MigrationSide, tick: Callable[[int], None]
+        self, source: MigrationSource, target: MigrationSide, tick: Callable[[int], None]
     ) -> None:
         """Read both sides again."""
         for keys in source.batches():
@@ -118,7 +120,7 @@ class Migration:
 
 
 def _fingerprints(
-    side: MigrationSide, keys: Sequence[bytes]
+    side: MigrationSource, keys: Sequence[bytes]
 ) -> dict[bytes, Fingerprint | Unreadable]:
     return {
         value.key: value if isinstance(value, Unreadable) else value.fingerprint()

@@ -14,12 +14,14 @@ from redis import ResponseError
 
 from kvctl.client.errors import Refused
 from kvctl.client.items import Sibling
+from kvctl.migrate.redisstreams import packed_id, pairs, read_groups, stream_state
 from kvctl.migrate.server import RedisCommand, RedisPrimary
 from kvctl.migrate.values import KeyValue, Unreadable, id_text
 from kvctl.operate.parts import PART_BYTES, PartSpool
-from kvctl.output import tally
 from kvnode.config import PAIR_BYTES_CEILING
 from kvnode.protocol.redis.kinds import COLLECTIONS, STREAM_ID_BYTES, by_score, pack_collection
+from kvnode.protocol.redis.rdb.streamreader import PRODUCERS
+from kvnode.protocol.redis.rdb.values import FIELD_EXPIRY
 from kvnode.protocol.types import pack_meta
 
 SMALL_ELEMENTS, STEP_ELEMENTS_MAX = 128, 4_096
@@ -54,20 +56,13 @@ class KeyHeader(NamedTuple):
         if self.kind == "string":
             return Sibling(reply, 0, 0, self.expires_at)
         if self.kind == "hash":
-            reply = _pairs(reply)
+            reply = pairs(reply)
         elif self.kind == "zset":
-            reply = by_score({member: float(score) for member, score in _pairs(reply).items()})
+            reply = by_score({member: float(score) for member, score in pairs(reply).items()})
         elif self.kind == "set":
             reply = list(dict.fromkeys(reply))
-        return Sibling(pack_collection(reply), 0, 0, self.expires_at, _METAS[self.kind])
-
-
-def _pairs(flat: list[Any]) -> dict[bytes, Any]:
-    return dict(zip(flat[::2], flat[1::2], strict=True))
-
-
-def _packed_id(text: bytes) -> bytes:
-    return b"".join(int(half).to_bytes(8) for half in text.split(b"-"))
+        value = reply.packed() if self.kind == "stream" else pack_collection(reply)
+        return Sibling(value, 0, 0, self.expires_at, _METAS[self.kind])
 
 
 def read_keys(
@@ -107,10 +102,7 @@ def read_keys(
 def _headers(
     primary: RedisPrimary, keys: Sequence[bytes], *, exact_expiry: bool
 ) -> tuple[list[KeyHeader], list[Unreadable]]:
-    base_ms = 0
-    if not exact_expiry:
-        seconds, micros = map(int, primary.call("TIME"))
-        base_ms = seconds * 1000 + micros // 1000
+    base_ms = 0 if exact_expiry else primary.wall_ms()
     expiry_command = "PEXPIRETIME" if exact_expiry else "PTTL"
     expiries = list(primary.pipeline([(expiry_command, key) for key in keys]))
     kinds = primary.pipeline([("TYPE", key) for key in keys])
@@ -133,6 +125,7 @@ class SteppedRead:
     """One collection that takes several commands."""
 
     def __init__(self, primary: RedisPrimary, header: KeyHeader, *, field_ttls: bool) -> None:
+        self._primary = primary
         self._call = primary.call
         self._header = header
         self._key = header.key
@@ -178,20 +171,23 @@ class SteppedRead:
             if names and self._field_ttls:
                 lifetimes = self._call("HPTTL", self._key, "FIELDS", len(names), *names)
                 if set(lifetimes) != {-1}:
-                    self._loss = "the expiry times of its fields"
+                    self._loss = FIELD_EXPIRY
             yield reply
 
     def _by_id(self) -> Iterator[Any]:
-        about = _pairs(self._call("XINFO", "STREAM", self._key))
-        if about[b"groups"]:
-            self._loss = f"its {tally(about[b'groups'], 'consumer group')}"
-        last = _packed_id(about[b"last-generated-id"])
-        start = b"-"
+        about = pairs(self._call("XINFO", "STREAM", self._key))
+        if about.get(b"iids-tracked"):
+            self._loss = PRODUCERS
+        state = stream_state(about)
+        start, end = b"-", id_text(state.last_id)
         while True:
-            reply = self._call("XRANGE", self._key, start, id_text(last), "COUNT", self._step)
-            entries = {_packed_id(entry_id): fields for entry_id, fields in reply}
+            reply = self._call("XRANGE", self._key, start, end, "COUNT", self._step)
+            entries = {packed_id(entry_id): fields for entry_id, fields in reply}
             self._count += len(entries)
-            yield last, entries
-            if not entries or last in entries:
-                return
+            yield state._replace(entries=entries)
+            if not entries or state.last_id in entries:
+                break
             start = id_text((int.from_bytes(max(entries)) + 1).to_bytes(STREAM_ID_BYTES))
+        if about[b"groups"]:
+            for group in read_groups(self._primary, self._key):
+                yield state._replace(groups=(group,))

@@ -66,8 +66,6 @@ class RedisSide:
             return dict.fromkeys(by_key, f"Redis does not offer database {self.db}")
         refusals: dict[bytes, str] = {}
         for primary, own in self._server.by_primary(by_key).items():
-            batch = RedisWrite(
-                primary, overwrite=self._overwrite, in_cluster=self._server.is_cluster
-            )
+            batch = RedisWrite(self._server, primary, overwrite=self._overwrite)
             refusals |= batch.run([by_key[key] for key in own])
         return refusals

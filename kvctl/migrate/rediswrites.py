@@ -17,12 +17,17 @@ from redis import ResponseError
 
 from kvctl.client.items import Sibling
 from kvctl.migrate.redisreads import LENGTH
-from kvctl.migrate.server import RedisCommand, RedisPrimary
-from kvctl.migrate.values import KeyValue, elements, last_id
+from kvctl.migrate.server import RedisCommand, RedisPrimary, RedisServer
+from kvctl.migrate.values import KeyValue, elements, id_text, stream_part
 from kvctl.operate.parts import DRAFT_MS, PART_BYTES
+from kvnode.protocol.redis.rdb.payload import REDIS_6, REDIS_7_0, REDIS_7_2, dump_stream
+from kvnode.protocol.redis.streams import NO_ID, StreamPart
 from kvnode.protocol.ring import SLOTS, hash_slot
 
 _ADD = {"hash": "HSET", "list": "RPUSH", "set": "SADD", "zset": "ZADD"}
+_RDB_VERSIONS = {(6, 0): REDIS_6, (7, 0): REDIS_7_0, (7, 2): REDIS_7_2}
+_ABOVE_ANY_COUNT = 1 << 62
+"""Until XSETID: no group may have read more entries than were added."""
 
 
 @cache
@@ -45,10 +50,10 @@ def _adding(draft: bytes, part: Sibling, added: list[tuple[bytes, ...]]) -> list
 class RedisWrite:
     """One batch of keys for one primary."""
 
-    def __init__(self, primary: RedisPrimary, *, overwrite: bool, in_cluster: bool) -> None:
+    def __init__(self, server: RedisServer, primary: RedisPrimary, *, overwrite: bool) -> None:
         self._primary = primary
         self._overwrite = overwrite
-        self._in_cluster = in_cluster
+        self._server = server
         self._queued: list[tuple[bytes, RedisCommand]] = []
         self._lengths: Counter[bytes] = Counter()
         self._last_replies: dict[bytes, Any] = {}
@@ -75,9 +80,11 @@ class RedisWrite:
         """Fill a temporary key, ask for its length, and return its name."""
         key = value.key
         draft = b"kvctl-export:" + secrets.token_hex(8).encode()
-        if self._in_cluster:
+        if self._server.is_cluster:
             draft += b"{%d}" % _hash_tags()[hash_slot(key)]
         expire = ("PEXPIRE", draft, DRAFT_MS)
+        if groups := self._groups_payload(value):
+            self._queue(key, ("RESTORE", draft, DRAFT_MS, groups))
         size = 0
         for part in value.parts():
             added = elements(part)
@@ -90,9 +97,36 @@ class RedisWrite:
         if part.kind == "stream":
             if not self._lengths[key]:
                 self._queue_atomic(key, ("XADD", draft, "MAXLEN", 0, "0-1", "", ""), expire)
-            self._queue(key, ("XSETID", draft, last_id(part)))
+            self._queue(key, ("XSETID", draft, *self._stream_state(part, self._lengths[key])))
         self._queue(key, (LENGTH[part.kind], draft))
         return draft
+
+    def _groups_payload(self, value: KeyValue) -> bytes:
+        """A stream that has only the groups of this value; empty if it has none.
+
+        No command but RESTORE makes a deleted entry pending, or sets when a consumer was seen.
+        """
+        if next(value.parts()).kind != "stream":
+            return b""
+        parts = (
+            StreamPart(NO_ID, {}, entries_added=_ABOVE_ANY_COUNT, groups=part.groups)
+            for part in map(stream_part, value.parts())
+            if part.groups
+        )
+        first = next(parts, None)
+        if first is None:
+            return b""
+        version = max(rdb for least, rdb in _RDB_VERSIONS.items() if self._server.version >= least)
+        return dump_stream(chain([first], parts), version)
+
+    def _stream_state(self, last: Sibling, length: int) -> RedisCommand:
+        """The arguments of XSETID."""
+        part = stream_part(last)
+        state: RedisCommand = (id_text(part.last_id),)
+        if self._server.version >= (7,):
+            state += "ENTRIESADDED", max(part.entries_added, length)
+            state += "MAXDELETEDID", id_text(part.max_deleted_id)
+        return state
 
     def _publish(self, key: bytes, draft: bytes, expires_at: int) -> None:
         if self._last_replies[key] != self._lengths[key]:

@@ -96,6 +96,11 @@ class RedisPrimary:
             raise Refused(f"Redis at {self.address} refuses {command[0]!s}: {reply}")
         return reply
 
+    def wall_ms(self) -> int:
+        """The time of its clock."""
+        seconds, micros = map(int, self.call("TIME"))
+        return seconds * 1000 + micros // 1000
+
     def info(self, section: str) -> dict[str, str]:
         """The fields of a section of INFO."""
         lines = self.call("INFO", section).decode(errors="replace").splitlines()

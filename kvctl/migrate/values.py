@@ -5,11 +5,12 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator, Sequence
 from hashlib import blake2b
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, cast
 
 from kvctl.client.items import Sibling
 from kvctl.operate.parts import PartSpool
 from kvnode.protocol.redis.kinds import pack_collection
+from kvnode.protocol.redis.streams import StreamPart
 
 
 class Fingerprint(NamedTuple):
@@ -18,6 +19,10 @@ class Fingerprint(NamedTuple):
     kind: str
     digest: int
     expires_at: int
+    groups: int = 0
+    """The digest of a stream's groups, the names of their consumers, and their pending entries."""
+    counters: int = 0
+    """That of the counters from which their lag follows."""
 
     @property
     def expired(self) -> bool:
@@ -25,13 +30,17 @@ class Fingerprint(NamedTuple):
         return 0 < self.expires_at <= time.time_ns() // 1_000_000
 
     def difference(self, other: Fingerprint, tolerance_ms: int) -> str:
-        """What differs; empty if nothing does."""
+        """What differs; empty if nothing does. A tolerance means Redis 6, which has no counters."""
         if self.kind != other.kind:
             return "another type"
         if self.digest != other.digest:
             return "another value"
         if abs(self.expires_at - other.expires_at) > tolerance_ms:
             return "another expiry time"
+        if self.groups != other.groups:
+            return "other consumer groups or pending entries"
+        if self.counters != other.counters and not tolerance_ms:
+            return "other counters of added, deleted or read entries"
         return ""
 
 
@@ -63,9 +72,26 @@ class KeyValue(NamedTuple):
             for element in elements(part):
                 digest += _hashed((position, element) if ordered else element)
                 position += 1
-        if part.kind == "stream":
-            digest += _hashed(last_id(part))
-        return Fingerprint(part.kind, digest, part.expires_at)
+        if part.kind != "stream":
+            return Fingerprint(part.kind, digest, part.expires_at)
+        state = stream_part(part)
+        digest += _hashed(state.last_id)
+        groups, counters = self._group_digests()
+        counters += _hashed((max(state.entries_added, position), state.max_deleted_id))
+        return Fingerprint(part.kind, digest, part.expires_at, groups=groups, counters=counters)
+
+    def _group_digests(self) -> tuple[int, int]:
+        groups = counters = 0
+        names = set()
+        for group in (group for part in self.parts() for group in stream_part(part).groups):
+            if group.name not in names:
+                names.add(group.name)
+                groups += _hashed((group.name, group.last_id))
+                counters += _hashed((group.name, group.entries_read))
+            # The consumer without a name holds the entries that XNACK has released in Redis.
+            consumers = [(consumer.name,) for consumer in group.consumers if consumer.name]
+            groups += sum(_hashed((group.name, each)) for each in (*consumers, *group.pending))
+        return groups, counters
 
 
 def _hashed(element: object) -> int:
@@ -77,10 +103,9 @@ def id_text(entry_id: bytes) -> bytes:
     return b"%d-%d" % divmod(int.from_bytes(entry_id), 1 << 64)
 
 
-def last_id(part: Sibling) -> bytes:
-    """The highest id that a stream has given out."""
-    members: Any = part.members
-    return id_text(members[0])
+def stream_part(part: Sibling) -> StreamPart:
+    """The part of a stream, unpacked."""
+    return cast(StreamPart, part.members)
 
 
 def elements(part: Sibling) -> list[tuple[bytes, ...]]:
@@ -99,7 +124,7 @@ def elements(part: Sibling) -> list[tuple[bytes, ...]]:
             return [(member,) for member in members]
 
 
-class MigrationSide(Protocol):
+class MigrationSource(Protocol):
     """One database. Each method raises `KvError` for a failure that is not that of a single key."""
 
     db: int
@@ -112,6 +137,10 @@ class MigrationSide(Protocol):
 
     def read(self, keys: Sequence[bytes]) -> Iterator[KeyValue | Unreadable]:
         """The keys that have a value, in any order. Nothing else may use this side meanwhile."""
+
+
+class MigrationSide(MigrationSource, Protocol):
+    """One that can be the target, too."""
 
     def write(self, values: Sequence[KeyValue]) -> dict[bytes, str]:
         """Write each key whole or not at all. Returns the reasons of refusals."""

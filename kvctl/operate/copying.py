@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias, TypeVar
 
 from kvctl.client.errors import Conflict, Invalid, KvError
@@ -16,7 +17,7 @@ from kvctl.client.operations import PASSING
 from kvctl.client.requests import Count, WithSiblings, count_of
 from kvctl.operate.parts import PartSpool, PartWriter
 from kvnode import config
-from kvnode.protocol.limits import PAIR_HINT, PAIR_SETTING, PAIR_TOO_LARGE
+from kvnode.protocol.limits import NO_PAGES_IN_CACHE, PAIR_HINT, PAIR_SETTING, PAIR_TOO_LARGE
 from kvnode.protocol.requests import OtherValue
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import DEFAULT, MAJORITY
@@ -111,7 +112,9 @@ def write_copies(
     by_mode: dict[str | None, dict[bytes, tuple[Sibling, ...]]] = {}
     for key, copy in copies.items():
         if isinstance(copy.content, PartSpool):
-            results[key] = _write_parts(client, key, copy.content.replay(), options)
+            results[key] = _write_parts(client, key, copy.content.coalesced(), options)
+            if _is_refused_by_cache(results[key]) and (whole := _as_one_value(copy.content)):
+                by_mode.setdefault("strong", {})[key] = (whole,)
         elif len(copy.content) > 1 and (refusal := _siblings_refusal(client, key, copy.content)):
             results[key] = refusal.about(key)
         else:
@@ -124,6 +127,15 @@ def write_copies(
                 result = _write_parts(client, key, values[key], options)
             results[key] = result
     return results
+
+
+def _is_refused_by_cache(result: Written | KvError) -> bool:
+    return isinstance(result, Invalid) and NO_PAGES_IN_CACHE in result.message
+
+
+def _as_one_value(spool: PartSpool) -> Sibling | None:
+    whole, *more = islice(spool.coalesced(config.PAIR_BYTES_CEILING), 2)
+    return None if more or whole.kind == "stream" else whole
 
 
 def _siblings_refusal(client: Client, key: bytes, values: Sequence[Sibling]) -> KvError | None:

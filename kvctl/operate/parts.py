@@ -23,7 +23,7 @@ from kvctl.client.requests import key_bytes, ttl_ms_of
 from kvnode import config
 from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.messages import Transact, Written
-from kvnode.protocol.redis.kinds import LIST, STREAM, pack_collection, unpack_collection
+from kvnode.protocol.redis.kinds import LIST, STREAM, joined, pack_collection, unpack_collection
 from kvnode.protocol.redis.pages import FIRST_PART, NO_SINGLE_VALUE, TOO_MUCH_AT_ONCE, kind_of
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.transactions import KeyStep
@@ -65,9 +65,33 @@ class PartSpool:
         for size in self._sizes:
             yield msgspec.msgpack.decode(self._file.read(size), type=Sibling)
 
+    def coalesced(self, size_max: int = PART_BYTES) -> Iterator[Sibling]:
+        """The same elements in fewer parts. Each part of a hash or set may rewrite all its pages."""
+        run: list[Sibling] = []
+        size = 0
+        for part in self.replay():
+            if run and (
+                part.kind == "stream" or part.meta != run[0].meta or size + part.size > size_max
+            ):
+                yield _joined(run)
+                run = []
+                size = 0
+            run.append(part)
+            size += part.size
+        if run:
+            yield _joined(run)
+
     def close(self) -> None:
         """Discard the parts."""
         self._file.close()
+
+
+def _joined(parts: Sequence[Sibling]) -> Sibling:
+    last = parts[-1]
+    if len(parts) == 1:
+        return last
+    members = joined(kind_of(last.meta), (part.members for part in parts))
+    return replace(last, value=pack_collection(members))
 
 
 def _halves(part: Sibling) -> list[Sibling]:

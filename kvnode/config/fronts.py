@@ -155,3 +155,13 @@ bytes of one. A further prefix takes the place of the one that came least recent
 
 OVERSIZED_LOG_MS, OVERSIZED_LATELY_MS = 60_000, 3_600_000
 """Such refusals are logged at most this often for a prefix, and stay in its report for so long."""
+
+RDB_STRING_BYTES_MAX = 16 * 1024 * 1024
+"""Longest string or listpack of an RDB file, compressed or not. A key with a longer one is left out."""
+
+RDB_PART_BYTES = 256 * 1024
+"""A collection of an RDB file is read in parts of about this size."""
+
+PAYLOAD_BYTES_MAX, PAYLOAD_ELEMENTS_MAX = 8 * 1024 * 1024, 100_000
+"""The largest value of DUMP and RESTORE, after decompression: one turn converts it. More is refused.
+Groups, consumers and pending entries count as elements."""

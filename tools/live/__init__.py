@@ -5,5 +5,6 @@ operators.py   nodes that join and leave, and an operator's messages
 watching.py    waits for what nodes report
 aws.py         the environment that keeps clients of AWS on loopback
 applications.py  starts the job queues and other programs of `make test-workloads`
+redis_server.py  a real Redis or Valkey
 warm.py        forks nodes from a process that has their modules loaded
 """

@@ -19,7 +19,7 @@ import re
 import tempfile
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cache, partial
 from itertools import islice
 from typing import IO, TYPE_CHECKING, NamedTuple, TypeAlias
@@ -40,7 +40,7 @@ HEAD_LINES = 50
 """How many lines that are not empty tell the form of a file. A header stands among them."""
 PIECE_CHARS = 64 * 1024
 """How much of a JSON document is read at once."""
-READS = "import reads JSON Lines, a JSON array, and CSV or TSV with the columns key and value"
+READS = "import reads JSON Lines, a JSON array, RDB, and CSV or TSV with the columns key and value"
 EXPORT = "kvctl export --file FILE writes what import reads"
 _SPACE = f" \t\r\n{BOM}\x1a\x1e"
 """What may stand between records: also the end-of-file mark of DOS, and the separator of RFC 7464."""
@@ -52,6 +52,7 @@ _BY_COLUMNS = re.compile(
     re.VERBOSE,
 )
 """How the forms of pandas' `to_json` begin that have no object for each row."""
+_RDB = re.compile(rb"REDIS00\d\d|VALKEY\d{3}[\xf0-\xff]")
 _FOREIGN = (
     (r"\*\d+\s+\$\d+\s", "Redis' protocol (RESP)", "redis-cli -p PORT --pipe < FILE"),
     (r"(set|add) \S+ \d+ \d+ \d+\s", "memcached's protocol", "nc HOST PORT < FILE"),
@@ -101,6 +102,21 @@ def entries(file: IO[bytes], name: str, note: Callable[[str], None]) -> Iterator
             for _ in read(source.text()):
                 continue
         yield from read(source.text(last=True))
+
+
+def is_rdb(file: IO[bytes]) -> bool:
+    """Whether this is a snapshot of Redis or Valkey, gzipped or not. It consumes nothing."""
+    head = file.peek() if isinstance(file, io.BufferedReader) and not file.isatty() else b""
+    with suppress(zlib.error):
+        head = zlib.decompressobj(16 + zlib.MAX_WBITS).decompress(head, 16)
+    return bool(_RDB.match(head))
+
+
+@contextmanager
+def unpacked(file: IO[bytes]) -> Iterator[Callable[[int], bytes]]:
+    """The function that reads a binary file, gzipped or not. Raises `Invalid`."""
+    with _opened(file) as source:
+        yield source.binary().read
 
 
 def text_lines(file: IO[bytes]) -> Lines:
@@ -333,6 +349,12 @@ class _Rewindable(io.RawIOBase):
         reader = io.BufferedReader(self, PIECE_CHARS)
         self._readers.append(reader)
         return gzip.GzipFile(fileobj=reader) if self.gzipped else reader
+
+    def binary(self) -> io.BufferedReader[_Rewindable] | gzip.GzipFile:
+        """The unpacked bytes from their beginning, for the last time."""
+        self.gzipped = self.gzipped or self._bytes().read(2) == b"\x1f\x8b"
+        self._copying = False
+        return self._bytes()
 
     def text(self, *, last: bool = False) -> IO[str]:
         """The text from its beginning. Raises `Invalid` for a binary format.

@@ -4,13 +4,35 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING
+
+from kvctl.client.errors import KvError
+
+if TYPE_CHECKING:
+    from kvctl.client.blocking import Client
+
+
+def expected_keys(client: Client) -> int | None:
+    """About how many keys the cluster has. None if that is not known, or no bar would show it."""
+    if sys.stderr.isatty():
+        with suppress(KvError):
+            cluster = client.admin.status()
+            if held := [report.keys for report in cluster.reports if report]:
+                copies = sum(held) * len(cluster.reports) // len(held)
+                return copies // len(cluster.ring.owners[0])
+    return None
 
 
 @contextmanager
-def progress_bar(what: str, keys: int) -> Iterator[Callable[[int], None]]:
-    """A bar on stderr, on a terminal only. Yields the function that advances it."""
-    if not sys.stderr.isatty():
+def progress_bar(
+    what: str, keys: int | None = None, *, prints: bool = False
+) -> Iterator[Callable[[int], None]]:
+    """A bar on stderr, on a terminal only. Yields the function that advances it.
+
+    prints: the command prints data meanwhile. If that goes to the terminal, there is no bar.
+    """
+    if not sys.stderr.isatty() or (prints and sys.stdout.isatty()):
         yield lambda _: None
         return
     from rich import progress
@@ -19,29 +41,12 @@ def progress_bar(what: str, keys: int) -> Iterator[Callable[[int], None]]:
     columns = (
         progress.TextColumn(what),
         progress.BarColumn(),
-        progress.TextColumn("{task.completed:,.0f} of {task.total:,.0f} keys"),
-        progress.TimeRemainingColumn(),
+        progress.TextColumn(
+            "{task.completed:,.0f}" + ("" if keys is None else f" of {keys:,} keys")
+        ),
+        progress.TimeElapsedColumn() if keys is None else progress.TimeRemainingColumn(),
     )
     console = Console(stderr=True)
     with progress.Progress(*columns, console=console, transient=True, redirect_stdout=False) as bar:
         task = bar.add_task(what, total=keys)
         yield lambda count: bar.advance(task, count)
-
-
-@contextmanager
-def counting(what: str, *, prints: bool = False) -> Iterator[Callable[[int], None]]:
-    """Show a count on stderr while the command runs, on a terminal only.
-
-    prints: the command prints data meanwhile. If that goes to the terminal, there is no count.
-    """
-    if not sys.stderr.isatty() or (prints and sys.stdout.isatty()):
-        yield lambda _: None
-        return
-    from rich.console import Console
-    from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
-
-    console = Console(stderr=True)
-    columns = (SpinnerColumn(), TextColumn("{task.completed:,.0f} " + what), TimeElapsedColumn())
-    with Progress(*columns, console=console, transient=True, redirect_stdout=False) as progress:
-        task = progress.add_task(what, total=None)
-        yield lambda n: progress.advance(task, n)

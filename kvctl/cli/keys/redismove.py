@@ -5,26 +5,23 @@ Promises: exit 0 only if nothing was left out, and every key of the source is eq
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from contextlib import closing
 
-from msgspec.structs import asdict
-
-from kvctl.cli.keys.figures import show_figures
-from kvctl.cli.keys.progressbar import counting, progress_bar
+from kvctl.cli.keys.migrating import migrate, require_complete, show_assessment
+from kvctl.cli.keys.progressbar import expected_keys, progress_bar
 from kvctl.cli.line.command import Ctl
-from kvctl.client.errors import Invalid, Refused
+from kvctl.client.errors import Refused
 from kvctl.migrate.assessment import DataAssessment, evicts, missing_commands, up_line
 from kvctl.migrate.migration import Migration
 from kvctl.migrate.ourside import ClusterSide
 from kvctl.migrate.redisside import RedisSide
 from kvctl.migrate.server import RedisServer
-from kvctl.migrate.values import MigrationSide
 from kvctl.operate.modes import databases
 from kvctl.operate.tables import list_tables
-from kvctl.output import Object, tally
+from kvctl.output import tally
 from kvnode.config import DATABASES
+from kvnode.protocol.redis.rdb.snapshot import FUNCTIONS
 
 
 def _chosen(server: RedisServer, ours: int | None, every: Iterable[int]) -> dict[int, int]:
@@ -44,7 +41,7 @@ def _to_import(
     if len(chosen) == 1:
         server.select(*chosen)
     elif server.has_functions():
-        leave_out("the libraries of FUNCTION LOAD")
+        leave_out(FUNCTIONS)
     for db in [theirs for theirs, ours in chosen.items() if ours >= DATABASES]:
         leave_out(
             f"database {db} with {tally(counts.get(db, 0), 'key')}: the last one here is "
@@ -64,8 +61,8 @@ def import_redis(ctl: Ctl, url: str) -> None:
             (RedisSide(server, theirs), ClusterSide(client.database(ours)))
             for theirs, ours in chosen.items()
         ]
-        _migrate(ctl, "import.redis", migration, sides, keys)
-    _require_complete(migration, "remove the causes, pause all writers, and import again")
+        migrate(ctl, "import.redis", migration, sides, keys)
+    require_complete(migration, "remove the causes, pause all writers, and import again")
 
 
 def export_redis(ctl: Ctl, url: str, prefix: bytes, *, overwrite: bool) -> None:
@@ -76,7 +73,8 @@ def export_redis(ctl: Ctl, url: str, prefix: bytes, *, overwrite: bool) -> None:
         client = ctl.client()
         migration = Migration(ctl.note, server.tolerance_ms, overwrite=overwrite)
         chosen = _chosen(server, ctl.shared.db, (each.db for each in databases(client)))
-        if len(chosen) > 1 and not prefix:
+        is_whole = len(chosen) > 1 and not prefix
+        if is_whole:
             for table in list_tables(client):
                 migration.leave_out(f"the DynamoDB table {table.name}")
         sides = [
@@ -86,41 +84,9 @@ def export_redis(ctl: Ctl, url: str, prefix: bytes, *, overwrite: bool) -> None:
             )
             for theirs, ours in chosen.items()
         ]
-        _migrate(ctl, "export.redis", migration, sides, None)
+        migrate(ctl, "export.redis", migration, sides, expected_keys(client) if is_whole else None)
     hint = "remove the causes, pause all writers, and export again"
-    _require_complete(migration, hint if overwrite else f"{hint}; --overwrite replaces keys")
-
-
-def _migrate(
-    ctl: Ctl,
-    name: str,
-    migration: Migration,
-    sides: Sequence[tuple[MigrationSide, MigrationSide]],
-    keys: int | None,
-) -> None:
-    started = time.monotonic()
-    took: Object = {}
-    for what, step, field in (
-        ("copied", migration.copy, "copy_ms"),
-        ("compared", migration.compare, "took_ms"),
-    ):
-        with counting(what) if keys is None else progress_bar(what, keys) as tick:
-            for source, target in sides:
-                step(source, target, tick)
-        took[field] = round((time.monotonic() - started) * 1000)
-    counts = migration.counts
-    brief = (
-        f"{tally(counts.copied, 'key')} copied, {counts.left_out:,} left out; compared: {counts.equal:,} equal, "
-        f"{counts.different:,} different, {counts.only_in_target:,} only in the target"
-    )
-    show_figures(ctl, name, asdict(counts) | took, brief)
-
-
-def _require_complete(migration: Migration, hint: str) -> None:
-    counts = migration.counts
-    if counts.left_out or counts.different:
-        text = f"{counts.left_out:,} left out, {counts.different:,} different"
-        raise Invalid(f"the copy is not complete: {text}", hint)
+    require_complete(migration, hint if overwrite else f"{hint}; --overwrite replaces keys")
 
 
 def assess_redis(ctl: Ctl, url: str) -> None:
@@ -140,15 +106,4 @@ def assess_redis(ctl: Ctl, url: str) -> None:
         with progress_bar("read", keys) as tick:
             for db in chosen:
                 data.read(RedisSide(server, db), tick)
-    figures: Object = {
-        "keys": data.keys,
-        "left_out": data.left_out,
-        "largest_pair_bytes": data.largest_pair_bytes,
-        "missing_commands": list(missing),
-        "up": up_line(server),
-    }
-    verdict = f"{data.left_out:,} would be left out, {tally(len(missing), 'command')} not supported"
-    brief = f"{tally(data.keys, 'key')} read, {verdict}; start with: {up_line(server)}"
-    show_figures(ctl, "import.assessment", figures, brief)
-    if data.left_out or missing:
-        raise Invalid(f"the application cannot move as it is: {verdict}")
+    show_assessment(ctl, data, list(missing), up_line(server))

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from kvctl.cli.keys.figures import show_figures
 from kvctl.cli.keys.itemfiles import checked_files, lines_in, parse_item, write_items
-from kvctl.cli.keys.progressbar import counting, progress_bar
+from kvctl.cli.keys.progressbar import progress_bar
 from kvctl.cli.line.command import Ctl
 from kvctl.client.errors import Invalid
 from kvctl.migrate.tableport import BATCH_ITEMS, TablePort
@@ -89,7 +89,7 @@ def export_items(ctl: Ctl, table: str, file: str, *, keep_permissions: bool) -> 
 
     with (
         closing(TablePort(ctl.client(), table)) as port,
-        counting("exported", prints=file == "-") as tick,
+        progress_bar("exported", prints=file == "-") as tick,
     ):
         count = write_items(file, counted(port, tick), keep_permissions=keep_permissions)
     if file != "-":

@@ -13,14 +13,14 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import nullcontext
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Annotated
+from typing import IO, TYPE_CHECKING, Annotated
 
 import typer
 
 from kvctl.cli.keys.options import Prefix
-from kvctl.cli.keys.progressbar import counting
+from kvctl.cli.keys.progressbar import expected_keys, progress_bar
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage
 from kvctl.client.errors import Invalid, KvError
@@ -153,7 +153,8 @@ def export_lines(ctl: Ctl, prefix: str, file: str | None, *, keep_permissions: b
                 "and --file or --to names where to write"
             )
 
-    with counting("exported", prints=file in (None, "-")) as tick:
+    keys = expected_keys(client) if len(sources) > 1 and not prefix else None
+    with progress_bar("exported", keys, prints=file in (None, "-")) as tick:
         lines = (export_line(*one) for one in counted(tick))
         if file is not None:
             count, checksum = write_export(
@@ -200,7 +201,7 @@ def import_(
     ] = False,
     table: TableName = None,
 ) -> None:
-    """Load keys from an export, a JSON, CSV or TSV file, or Redis.
+    """Load keys from an export, JSON, CSV, TSV, an RDB file, or Redis.
 
     The file may be gzipped. Invalid lines are reported and skipped, and the exit code is then 9.
     Expired keys are skipped. Use --from to resume after Ctrl-C. Each key goes to the database that
@@ -215,7 +216,7 @@ def import_(
             raise Usage("--table takes a file or a folder, without --from")
         return import_items(ctl, file, table, dry_run=dry_run)
     if not is_url:
-        return import_lines(ctl, file, begin, dry_run=dry_run)
+        return import_file(ctl, file, begin, dry_run=dry_run)
     if begin != 1:
         raise Usage("--from is for files: an import from Redis can simply be run again")
     require_redis_py()
@@ -224,17 +225,32 @@ def import_(
     return assess_redis(ctl, file) if dry_run else import_redis(ctl, file)
 
 
-def import_lines(ctl: Ctl, file: str, begin: int, *, dry_run: bool) -> None:
-    """Write the keys of a file."""
+def import_file(ctl: Ctl, file: str, begin: int, *, dry_run: bool) -> None:
+    """Write the keys of a file of any form."""
+    from kvctl.cli.keys.importfile import is_rdb, unpacked
+
+    if not dry_run:
+        ctl.client()  # a missing cluster is reported before any input is awaited
+    with nullcontext(sys.stdin.buffer) if file == "-" else open(file, "rb") as source:
+        if not is_rdb(source):
+            return import_lines(ctl, source, file, begin, dry_run=dry_run)
+        if begin != 1:
+            raise Usage("--from is for lines: the import of an RDB file can simply be run again")
+        from kvctl.cli.keys.rdbimport import import_rdb
+
+        with unpacked(source) as read:
+            return import_rdb(ctl, read, dry_run=dry_run)
+
+
+def import_lines(ctl: Ctl, source: IO[bytes], file: str, begin: int, *, dry_run: bool) -> None:
+    """Write the keys of a text file."""
     from kvctl.cli.keys.importfile import entries
     from kvctl.cli.keys.importing import Importing
 
     work = Importing(None if dry_run else ctl.client(), begin, ctl.shared.db)
     started = time.monotonic()
     failed, kind, maybe_applied = 0, KvError, False
-    with ExitStack() as stack:
-        source = sys.stdin.buffer if file == "-" else stack.enter_context(open(file, "rb"))
-        tick = stack.enter_context(counting("read" if dry_run else "imported"))
+    with progress_bar("read" if dry_run else "imported") as tick:
         try:
             for entry, error in work.run(entries(source, file, ctl.note)):
                 tick(1)

@@ -18,7 +18,7 @@ class Handler(Enum):
 
     FUNCTION = "builtin strings bits expiry keys hashes lists sets zsets"
     """A `Function` of one key, in `functions/`. A command with several keys adds up its replies."""
-    PAGED = "streams"
+    PAGED = "dumps streams"
     """The same, but it always runs where the pages of large collections can be read and written."""
     GROUP = "xgroup xinfo pending"
     """The same as `PAGED`, with the client's name for the key as its first argument."""
@@ -145,6 +145,8 @@ rename           3 write         1  2 1 write db   moves.rename       Moves a va
 renamenx         3 write,fast    1  2 1 write db   moves.renamenx     Moves a value to a key that has none
 copy            -3 write         1  2 1 write copy connection._copy   Copies a value to another key
 move             3 write,fast    1  1 1 write move connection._move   Moves a value to another database
+dump             2 readonly      1  1 1 read  db   dumps.dump         A value in Redis' own format
+restore         -4 write         1  1 1 write db   dumps.restore      Sets a key to what DUMP has given
 randomkey        1 readonly      0  0 0 read  db   scans.randomkey    Some key
 keys             2 readonly      0  0 0 read  db   scans.keys         All keys that match a pattern
 scan            -2 readonly      0  0 0 read  db   scans.scan         The keys, page by page

@@ -8,10 +8,10 @@ from __future__ import annotations
 from kvnode.fronts.redis.commands import TOP
 
 _MISSING = """
-bitop dump geoadd geodist geohash geopos georadius georadius_ro georadiusbymember
+bitop geoadd geodist geohash geopos georadius georadius_ro georadiusbymember
 georadiusbymember_ro geosearch geosearchstore hexpire hexpireat hexpiretime hgetdel hgetex hpersist
 hpexpire hpexpireat hpexpiretime hpttl hsetex httl lastsave lolwut migrate pfadd pfcount pfmerge
-restore sort sort_ro swapdb
+sort sort_ro swapdb
 """
 """Those that a script of Redis may call."""
 _NOT_IN_SCRIPTS = """

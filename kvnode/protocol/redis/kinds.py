@@ -15,6 +15,7 @@ form of streams and large collections.
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 from typing import Any
 
 import msgspec
@@ -62,6 +63,15 @@ def unpack_collection(kind: int, value: bytes) -> Any:
 def by_score(scores: dict[bytes, float]) -> dict[bytes, float]:
     """The members of a sorted set in their order."""
     return {member: score for score, member in sorted(zip(scores.values(), scores, strict=True))}
+
+
+def joined(kind: int, parts: Iterable[Any]) -> Any:
+    """The members of a hash, list, set or sorted set, from those of its parts."""
+    if kind in (LIST, SET):
+        members = [member for part in parts for member in part]
+        return members if kind == LIST else list(dict.fromkeys(members))
+    items = {name: value for part in parts for name, value in part.items()}
+    return by_score(items) if kind == ZSET else items
 
 
 def kind_problem(kind: int, value: bytes) -> str:

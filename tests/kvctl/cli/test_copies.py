@@ -289,6 +289,11 @@ def test_import_cp_and_bench_work_in_a_cache(node: Node) -> None:
     node("--db", "9", "cp", "a", "b")
     assert "leave r and w out" in node.kvctl("--db", "9", "cp", "b", "c", "-w", "1").errors
     assert node("--db", "9", "get", "b", "--raw") == b"1"
+    with Client(node.address, 30, db=9) as kv, closing(PartSpool()) as parts:
+        for element in (b"a", b"b"):
+            parts.add(Sibling(pack_collection([element]), 0, 0, 0, LIST))
+        assert CopyWriter().write(kv, {b"parted": CopiedValue(parts)}) == {}
+        assert kv.get("parted").siblings[0].members == [b"a", b"b"]
     flags = "--keys", "5", "--duration", "100ms", "--rate", "50", "--json"
     assert json.loads(node("--db", "9", "bench", *flags))["mode"] == "strong"
 
@@ -302,6 +307,7 @@ def test_a_part_whose_reply_is_lost_is_in_the_list_once(node: Node, monkeypatch)
             raise error
 
     monkeypatch.setattr(PartWriter, "add", add_and_lose_a_reply)
+    monkeypatch.setattr(PartSpool, "coalesced", PartSpool.replay)
     with Client(node.address, 30, db=10) as kv, closing(PartSpool()) as parts:
         for element in (b"a", b"b", b"c"):
             parts.add(Sibling(pack_collection([element]), 0, 0, 0, LIST))

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import subprocess
+import gzip
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, suppress
 from functools import partial
+from pathlib import Path
 from random import Random
 from shutil import which
 
@@ -23,6 +24,7 @@ from kvnode.protocol.redis.kinds import LIST, pack_collection
 from tests.conftest import Kvctl, Ran, eventually
 from tests.harness.fronts.certificates import certificate
 from tools.live.procs import free_ports
+from tools.live.redis_server import redis_server
 
 LATER_MS = 4_000_000_000_123
 
@@ -45,59 +47,10 @@ def start(tmp_path_factory: pytest.TempPathFactory):
     with ExitStack() as stack:
 
         def started(*flags: object) -> tuple[str, redis.Redis]:
-            (port,) = free_ports(1)
-            words = ["redis-server", "--bind", "127.0.0.1", "--save", "", "--port", port, *flags]
-            folder = tmp_path_factory.mktemp("redis")
-            process = subprocess.Popen(list(map(str, words)), cwd=folder, stdout=subprocess.PIPE)
-            stack.enter_context(process)
-            stack.callback(process.kill)
-            assert any(b"eady to accept" in line for line in process.stdout)
-            url = f"redis://127.0.0.1:{port}"
+            url = stack.enter_context(redis_server(tmp_path_factory.mktemp("redis"), *flags))
             return url, stack.enter_context(redis.from_url(url, protocol=2))
 
         yield started
-
-
-def fill(client: redis.Redis) -> None:
-    with client.pipeline(transaction=False) as pipe:
-        pipe.mset({b"\xff\0 {": b"\x80\r\n", "empty": "", "number": 7})
-        for size in (3, 600):
-            names = [f"m{n}" for n in range(size)]
-            pipe.hset(f"hash{size}", mapping=dict.fromkeys(names, b"\xfe"))
-            pipe.rpush(f"list{size}", *names, *names)
-            pipe.sadd(f"set{size}", *range(size))
-            pipe.zadd(f"zset{size}", {m: -n / 7 for n, m in enumerate(names)} | {"top": "inf"})
-            for n in range(1, size + 1):
-                pipe.execute_command("XADD", f"stream{size}", f"{n}-1", "a", n, "a", "twice")
-        pipe.rpush("heavy", *(bytes([n]) * 60_000 for n in range(20)))
-        pipe.hset("wide", mapping=dict.fromkeys("abc", "x" * 60_000))
-        pipe.xdel("stream3", "3-1")
-        pipe.xgroup_create("unused", "group", mkstream=True).xgroup_destroy("unused", "group")
-        for key in ("number", "hash3", "list600", "stream3"):
-            pipe.pexpireat(key, LATER_MS)
-        pipe.set("other", "database").move("other", 15).execute()
-
-
-def test_every_type_comes_back_as_it_was(node, start) -> None:
-    """Redis' own digest of all its data is the judge."""
-    url, client = start("--enable-debug-command", "local")
-    fill(client)
-
-    def state() -> object:
-        expiries = {key: client.pexpiretime(key) for key in client.scan_iter()}
-        ids = [client.xinfo_stream(key)["last-generated-id"] for key in ("stream3", "unused")]
-        return client.execute_command("DEBUG", "DIGEST"), expiries, ids
-
-    before, changes = state(), client.info()["rdb_changes_since_last_save"]
-    ran = node("import", url)
-    assert ran.code == 0, ran.errors
-    assert (ran.json["copied"], ran.json["equal"]) == (17, 17)
-    assert client.info()["rdb_changes_since_last_save"] == changes
-    client.flushall()
-    for db in (0, 15):
-        ran = node("export", "--to", f"{url}/{db}")
-        assert ran.code == 0, ran.errors
-    assert state() == before
 
 
 def test_an_export_names_what_differs_and_overwrites_only_on_request(node, start) -> None:
@@ -126,16 +79,47 @@ def test_what_is_left_out_is_named_also_by_a_dry_run(node, kvctl: Kvctl, start) 
     client.mset({"huge": b"x" * 1_000_001, "": 1, "far": 1})
     client.move("far", 17)
     client.rpush("jobs", "small", b"x" * 1_000_001)
-    client.xgroup_create("events", "workers", mkstream=True)
-    client.save()
+    client.pfadd("visitors", "ann")
     dry, real = kvctl("import", url, "--dry-run"), node("import", f"{url}/0", "--db", "2")
-    for ran in (dry, real):
+    of_file = kvctl("import", "-", "--dry-run", stdin=snapshot(client))
+    for ran in (dry, real, of_file):
         assert ran.code == 9
-        for text in ("'huge'", "'jobs'", "the key is empty", "'events': its 1 consumer group"):
+        for text in ("'huge'", "'jobs'", "the key is empty"):
             assert text in ran.errors
-    assert "database 17 with 1 key" in dry.errors
-    assert dry.json["missing_commands"] == ["XGROUP CREATE"]
-    assert node("scan", "--db", "2", "--keys-only").text.split() == ["events"]
+    assert all("database 17 with 1 key" in ran.errors for ran in (dry, of_file))
+    assert dry.json["missing_commands"] == ["PFADD"]
+    assert node("scan", "--db", "2", "--keys-only").text.split() == ["visitors"]
+
+
+def snapshot(client: redis.Redis) -> bytes:
+    client.save()
+    return Path(client.config_get("dir")["dir"], "dump.rdb").read_bytes()
+
+
+def test_a_damaged_rdb_file_writes_nothing(node, start) -> None:
+    _, client = start()
+    client.mset({"a": "milk", "b": "eggs"})
+    whole = snapshot(client)
+    for data, cause in (
+        (whole.replace(b"milk", b"silk"), "checksum is wrong"),
+        (whole[:-3], "cut off"),
+        (gzip.compress(whole)[:-3], "cut off"),
+        (whole + b"*2\r\n$3\r\nDEL\r\n$1\r\na\r\n", "append-only file"),
+    ):
+        ran = node("import", "-", "--db", "4", stdin=data)
+        assert ran.code == 9 and cause in ran.errors, ran.errors
+    assert node("export", "--db", "4").out == b""
+    assert node("import", "-", "--db", "4", stdin=gzip.compress(whole)).json["equal"] == 2
+
+
+def test_a_pending_entry_that_differs_is_found(node, start) -> None:
+    url, client = start()
+    client.xadd("events", {"door": "open"}, "1-1")
+    client.xgroup_create("events", "workers", "0")
+    client.xreadgroup("workers", "ann", {"events": ">"})
+    assert node("import", f"{url}/0", "--db", "5").code == 0
+    client.xack("events", "workers", "1-1")
+    assert "other consumer groups" in node("export", "--to", f"{url}/0", "--db", "5").errors
 
 
 def test_a_collection_that_loses_a_part_does_not_replace_the_old_value(start) -> None:

@@ -40,7 +40,7 @@ from kvnode.core.functions.paged.writing import PageWriter
 from kvnode.core.functions.registry import Functions, KeyedStep
 from kvnode.core.functions.replies import OverBudget, Replies
 from kvnode.core.functions.unpacked import as_stored
-from kvnode.protocol.limits import PAIR_SETTING
+from kvnode.protocol.limits import NO_PAGES_IN_CACHE, PAIR_SETTING
 from kvnode.protocol.redis.databases import TABLES_HEADER, split_key
 from kvnode.protocol.redis.kinds import HEAD, HEAD_KINDS, STREAM, unpack_collection
 from kvnode.protocol.redis.pages import (
@@ -62,7 +62,7 @@ NO_GROUPS_YET = Problem(
     "ERR consumer groups need release 0.6.0 on every member: finish the upgrade", aborts=True
 )
 NOT_IN_CACHE = Problem(
-    "ERR a cache takes no stream, and no collection that is stored in pages: use another database",
+    f"ERR {NO_PAGES_IN_CACHE}: use another database",
     aborts=True,
 )
 WRITES_TOO_MUCH = refused_read(

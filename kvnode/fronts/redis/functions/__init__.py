@@ -13,6 +13,7 @@ groups/        the commands on their consumer groups
 collection.py  what those four share: unpacking, ranges, scans, random picks
 combining.py   LMOVE, SUNION, ZINTERSTORE and the like, on several collections
 moves.py       RENAME, COPY and MSETNX, where one key depends on another
+dumps.py       DUMP and RESTORE
 lcs.py         LCS, the one command that compares two values
 numbers.py     floats and cursors as Redis reads and prints them
 """

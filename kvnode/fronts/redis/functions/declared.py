@@ -14,6 +14,7 @@ from kvnode.core.functions.registry import Functions, FunctionSet, always
 from kvnode.fronts.redis.functions import (
     bits,
     combining,
+    dumps,
     expiry,
     hashes,
     keys,
@@ -47,7 +48,7 @@ def _of_one_key(*modules: ModuleType) -> dict[bytes, Function]:
 
 
 _STEPS = _of_one_key(builtin, strings, bits, expiry, keys, hashes, lists, sets, zsets)
-_PAGED = _of_one_key(streams, xgroup, xinfo, pending)
+_PAGED = _of_one_key(dumps, streams, xgroup, xinfo, pending)
 _SEVERAL = {name.upper().encode(): code for name, code in code_in(combining, moves).items()}
 
 # What the code of other rows asks of the node.

@@ -1,0 +1,1 @@
+"""Moves between real servers and real nodes: `make test-moves`."""
