@@ -47,6 +47,7 @@ ENTRIES = {
     "joins": Entry("bench.joins", "operations", "A join beside a client", default=True),
     "starts": Entry("bench.starts", "operations", "Start after a kill"),
     "backup": Entry("bench.backup", "operations", "Backups and their effect on clients"),
+    "moving": Entry("bench.moving", "operations", "An import from Redis"),
     "large": Entry("bench.large.moves", "operations", "Restore, refill and join with 2.5 GB per node"),
     "estimates": Entry("bench.large.estimates", "operations", "Estimated and measured duration of moves"),
     "diagnose": Entry("bench.diagnose", "operations", "A diagnosis of a whole day"),
