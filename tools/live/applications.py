@@ -33,11 +33,10 @@ class Application:
         self._log, self._done = folder / "output.log", folder / "done"
         self._done.touch()
         gems = LIBRARIES / "ruby/usr"
-        self._environment = os.environ | more
+        self._environment = os.environ | {"JOBS": str(JOBS)} | more
         self._environment |= {
             "REDIS_URL": redis_url,
             "RQ_REDIS_URL": redis_url,
-            "JOBS": str(JOBS),
             "DONE": str(self._done),
             "NODE_PATH": str(LIBRARIES / "node_modules"),
             "GEM_PATH": f"{gems}/share/rubygems-integration/all:",
@@ -49,7 +48,7 @@ class Application:
     def started(self, line: str) -> Iterator[subprocess.Popen[bytes]]:
         """A program that is ended with its children."""
         words = [sys.executable if word == "python" else word for word in line.split()]
-        packages = LIBRARIES / ("arq" if "arq" in line else "python")
+        packages = LIBRARIES / next((name for name in ("arq", "preset") if name in line), "python")
         environment = self._environment | {"PYTHONPATH": str(packages)}
         with (
             self._log.open("ab") as log,
