@@ -266,7 +266,7 @@ fuzz: setup  ## feed random input to the parsers and to real nodes
 	HYPOTHESIS_PROFILE=fuzz $(BIN)/pytest --timeout 900 tests/fronts/test_resp.py tests/fronts/test_pubsub.py
 	HISTORY_SEEDS=3000 $(BIN)/pytest tests/shell/test_history.py -k random_damage
 	RDB_SEEDS=300 $(BIN)/pytest tests/fronts/test_rdb.py
-	PAGED_SEEDS=60 $(BIN)/pytest tests/fronts/test_paged.py
+	PAGED_SEEDS=60 $(BIN)/pytest tests/fronts/test_paged.py tests/sim/registers/test_elements.py
 	$(BIN)/python -m tests.harness.fronts.logins
 	$(BIN)/python -m tests.harness.fronts.packets
 	$(BIN)/python -m tests.harness.fronts.scriptfuzz

@@ -8,11 +8,10 @@ from __future__ import annotations
 from math import inf
 
 from kvctl.client.call import Call
-from kvctl.client.retries import only_reads
 from kvnode import config
 from kvnode.protocol.ranking import HedgeBudget, HedgeDelay
 from kvnode.protocol.requests import Failed, Get, Put, Scan
-from kvnode.protocol.transactions import Transact
+from kvnode.protocol.transactions import Transact, only_reads
 from kvnode.protocol.wire import Error
 
 VERDICTS = (Error.CONFLICT, Error.INVALID)

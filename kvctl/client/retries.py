@@ -22,7 +22,7 @@ from kvnode.protocol.requests import (
     can_be_fenced,
     safe_to_retry,
 )
-from kvnode.protocol.transactions import Transact
+from kvnode.protocol.transactions import Transact, only_reads
 from kvnode.protocol.types import STRONG
 from kvnode.protocol.wire import Condition, Error
 
@@ -42,12 +42,6 @@ class Paused(list[tuple[float, Call]]):
         if due:
             self[:] = [(at, call) for at, call in self if at > now]
         return due
-
-
-def only_reads(transaction: Transact) -> bool:
-    """Whether a transaction is known to write nothing."""
-    reads = b"GET", b"kv:version", b"kv:read", b"kv:part"
-    return not transaction.watched and all(step.function in reads for step in transaction.steps)
 
 
 def may_repeat(ask: ClientRequest, *, maybe_applied: bool) -> bool:

@@ -19,7 +19,7 @@ import msgspec
 
 from kvnode import config
 from kvnode.auth.identities import Identities, Principal, fingerprint, password_hash
-from kvnode.auth.roles import MONITORING, NEEDS, UNLOGGED, Action, Role, action_name
+from kvnode.auth.roles import MONITORING, NEEDS, UNLOGGED, Action, Role, action_name, action_of
 from kvnode.auth.scopes import Scope, in_no_scope, message_in_scope
 from kvnode.protocol.backup.restores import BeginRestore
 from kvnode.protocol.history import AskHistory
@@ -116,7 +116,7 @@ class Guard:
         passed: list[Message] = []
         replies: list[Message] = []
         for message in messages:
-            kind = type(message)
+            kind = action_of(message)
             logged = who is not None and who.scope is None and self.needed(kind) == Role.ADMIN
             if who is None:
                 self.refuse("key", f"the key {user} is revoked")

@@ -14,6 +14,7 @@ from kvnode.protocol import messages as m
 from kvnode.protocol.activity import AskActivity
 from kvnode.protocol.backup import restores, snapshots
 from kvnode.protocol.rules import Role as Role
+from kvnode.protocol.transactions import only_reads
 
 ROLES = {str(role): role for role in Role}
 
@@ -46,6 +47,13 @@ NEEDS: dict[Action, Role] = {
     kind: kind.rules.role for kind in m.MESSAGE_TYPES if kind.rules.role < Role.NODE
 }
 """Message -> the least role that may send it."""
+
+
+def action_of(message: object) -> type:
+    """What a message counts as. Large collections are read by transactions, which count as gets."""
+    if isinstance(message, m.Transact) and message.steps and only_reads(message):
+        return m.Get
+    return type(message)
 
 
 def by_name(names: Mapping[Role, str]) -> dict[str, Role]:

@@ -26,7 +26,7 @@ PREFIX_PUNCTUATION = {"tables": "_.-", "channels": "_.-:/@{}"}
 """None of these has a meaning in a pattern, so a pattern that begins with a prefix stays within it."""
 CLIENT_FUNCTIONS = frozenset(
     b"kv:version kv:read kv:write kv:part kv:append DEL EXISTS RENAME RENAMENX "
-    b"PERSIST PEXPIRE PEXPIREAT".split()
+    b"kv:window kv:change PERSIST PEXPIRE PEXPIREAT".split()
 )
 """Those that kvctl and the Python client use. Scripts and the steps of locks can reach further keys."""
 

@@ -67,3 +67,14 @@ bytes of their pages. The rest is left for the next call."""
 
 CONSUMER_SEEN_MS = 1_000
 """How old the time at which a consumer was seen must be, before a command that gets nothing renews it."""
+
+WINDOW_ELEMENTS_MAX, WINDOW_BYTES = 20_000, 4 * 1024 * 1024
+"""The most elements that kvctl may ask for on each side of a position. If their pages have more
+bytes, it gets fewer."""
+
+LIST_NEIGHBOURS = 4
+"""By how many elements on each side an element is recognised in a list that has changed."""
+
+LIST_REACH_NEAR, LIST_REACH_MAX = 200, 10_000
+"""How many places away a read looks for it first, and how far it is looked for at all, within about
+`STEP_BYTES`. The change of an element that has moved further is refused."""

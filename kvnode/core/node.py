@@ -441,7 +441,10 @@ class Node:
             if sender[: len(DOOR_PREFIX)] != DOOR_PREFIX:
                 counts = local.requests.native
                 for message in messages:
-                    counts[type(message)] += 1
+                    kind = type(message)
+                    counts[kind] += 1
+                    if kind is m.Get and message.detail:
+                        self._whole_values.note_detail(sender, message)
             local.activity.arrived(sender, messages)
             messages = self._reception.take_list(sender, messages)
         for message in messages:

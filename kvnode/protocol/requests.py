@@ -70,6 +70,11 @@ class Hello(Wire, frozen=True, tag=1):
     rid: Rid
 
 
+WHOLE, WHOLE_OR_DESCRIBED, PAGED_DESCRIBED, NO_VALUES = range(4)
+"""What a get wants: the value or an error; a description in place of that error; a description of
+whatever has pages; or only the versions, with empty values."""
+
+
 class Get(Wire, frozen=True, tag=2):
     """Read a key from `r` replicas."""
 
@@ -90,6 +95,8 @@ class Get(Wire, frozen=True, tag=2):
     """Act on the versions, or in mode `strong` on the register, whatever mode the key has."""
     db: Database = 0
     """The database of the key (`redis/databases.py`)."""
+    detail: Annotated[int, Meta(ge=WHOLE, le=NO_VALUES)] = WHOLE
+    """Nodes before 0.6.0 ignore it."""
 
 
 class OtherValue(Struct, frozen=True, array_like=True, gc=False):

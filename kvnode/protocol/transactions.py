@@ -30,6 +30,8 @@ NO_INTENT, DONE = 0, 1
 """Replies of the three endings. A committed intent answers with its other keys instead."""
 SWAP = b"kv:swap"
 """Writes what scripts have made of one key, if that still holds what they were given."""
+CLIENT_READS = frozenset((b"GET", b"kv:version", b"kv:read", b"kv:part", b"kv:window"))
+"""The functions by which native clients read."""
 
 KEYS_IN_USE = "other clients kept using the keys of this transaction"
 KEYS_CHANGING = "other clients kept writing these keys"
@@ -123,6 +125,13 @@ class Transact(Wire, frozen=True, tag=35):
         """The same transaction with a step for each of `gets`."""
         steps = self.steps or tuple([KeyStep(key, b"GET") for key in self.gets])
         return replace(self, steps=steps, gets=[])
+
+
+def only_reads(transaction: Transact) -> bool:
+    """Whether a native client's transaction is known to write and publish nothing."""
+    if transaction.watched or transaction.messages:
+        return False
+    return all(step.function in CLIENT_READS for step in transaction.steps)
 
 
 def transaction_problem(keys: list[bytes], steps: int) -> str:

@@ -17,7 +17,7 @@ from kvctl import Client, Refused
 from kvctl.facts.rules import UNKNOWN_FIELD, findings
 from kvnode.auth.guard import Guard
 from kvnode.auth.identities import AuthProblem, Identities, parse_identities
-from kvnode.auth.roles import Role
+from kvnode.auth.roles import Role, action_of
 from kvnode.auth.scopes import MESSAGE_RULES, Scope
 from kvnode.config import keystate
 from kvnode.fronts.dynamodb.operations import OPERATIONS
@@ -272,3 +272,11 @@ def test_two_applications_are_kept_apart_on_a_real_node(kvctl, monkeypatch):
             assert kvctl(*line.split(), KVCTL_KEY=key).code == 8, line
         assert kvctl("auth", "scope", "blog", "--clear").code == 0
         assert kv.database(1).get("secret").value == b"shop"
+
+
+def test_only_a_transaction_that_reads_counts_as_a_get():
+    read = m.Transact(1, (KeyStep(b"k", b"kv:window"), KeyStep(b"k", b"kv:part")), 9)
+    assert action_of(read) is m.Get
+    for function in (b"kv:change", b"DEL", b"EVAL", b"kv:exec"):
+        assert action_of(replace(read, steps=(*read.steps, KeyStep(b"k", function)))) is m.Transact
+    assert action_of(replace(read, messages=(object(),))) is m.Transact

@@ -24,10 +24,11 @@ from kvnode.core.functions.content import (
     Refused,
     Reply,
 )
-from kvnode.core.functions.paged import parts
+from kvnode.core.functions.paged import elements, parts
 from kvnode.core.functions.replies import Replies
 from kvnode.core.functions.unpacked import as_stored, with_room
 from kvnode.protocol.redis.kinds import HEAD_KINDS
+from kvnode.protocol.transactions import CLIENT_READS
 
 T = TypeVar("T")
 UNKNOWN = Outcome(Problem("ERR this node does not know that function", aborts=True))
@@ -70,8 +71,8 @@ def always(_: Sequence[bytes]) -> bool:
 
 BUILTIN = FunctionSet(
     steps=builtin.SINGLE | evaluation.FUNCTIONS,
-    reads=(b"GET", b"kv:version", b"kv:read", b"kv:part", builtin.READ_STORED),
-    paged=parts.FUNCTIONS,
+    reads=(*CLIENT_READS, builtin.READ_STORED),
+    paged=parts.FUNCTIONS | elements.FUNCTIONS,
     blind={b"DEL": always},
     on_content=(b"GET", b"DEL"),
 )

@@ -3,13 +3,14 @@
 Promises: no head leaves the node in a `Got` or a `Scanned`, whichever mechanism has made that: each
 turn is checked as it ends. Never: touches a reply to a member or a protocol port. Those know heads.
 
-A stream, and a collection that is larger than any value may be, fail a get. A scan describes them if
-its client has asked for that, and fails otherwise: an older export would take the text for the value.
+A stream, and a collection that is larger than any value may be, are described if the client has asked
+for that. Otherwise its get or scan fails: it would take the text for the value.
 """
 
 from __future__ import annotations
 
 from collections import deque
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -36,7 +37,9 @@ from kvnode.protocol.redis.pages import (
     has_head,
     head_of,
     kind_of,
+    without_heads,
 )
+from kvnode.protocol.requests import NO_VALUES, WHOLE, WHOLE_OR_DESCRIBED
 from kvnode.protocol.transactions import KeyStep, Transact
 from kvnode.protocol.types import (
     DEFAULT,
@@ -49,7 +52,7 @@ from kvnode.protocol.types import (
 )
 
 BUSY = Failed(0, 0, Error.OVERLOADED, "too many reads of whole collections wait here")
-HINT = "use a Redis client or kvctl export; upgrade a kvctl that is older than 0.5.0"
+HINT = "kvctl get and Client.elements read it, from release 0.6.0 on"
 
 
 class WholeValues:
@@ -59,8 +62,29 @@ class WholeValues:
         self._local = local
         self._tasks = tasks
         self._evaluator = evaluator
-        self.waiting: deque[tuple[Address, Got | Scanned, Millis]] = deque()
-        """Each with its deadline. The first one is being worked on."""
+        self.waiting: deque[tuple[Address, Got | Scanned, Millis, int]] = deque()
+        """Each with its deadline and `Get.detail`. The first one is being worked on."""
+        self._details: dict[tuple[Address, int], int] = {}
+        """Client and request -> the `detail` of a get under way, unless that is `WHOLE`."""
+
+    def note_detail(self, client: Address, get: Get) -> None:
+        """A client's get does not insist on the whole value."""
+        if len(self._details) >= 2 * config.PENDING_MAX:
+            del self._details[next(iter(self._details))]
+        self._details[client, get.rid] = get.detail
+
+    def _shorten(self, client: Address, messages: list[Any]) -> None:
+        """Leave out of replies what their gets have not asked for."""
+        for index, reply in enumerate(messages):
+            if type(reply) not in (Got, Failed) or (client, reply.rid) not in self._details:
+                continue
+            detail = self._details[client, reply.rid]
+            if type(reply) is Got and reply.record:
+                if detail != WHOLE_OR_DESCRIBED:
+                    messages[index] = replace(reply, record=_shortened(reply.record, detail))
+                elif has_head(reply.record):
+                    continue  # it is held back
+            del self._details[client, reply.rid]
 
     def hold_back(self, sends: Sends) -> None:
         """Take the replies with heads out of what a turn sends."""
@@ -68,6 +92,8 @@ class WholeValues:
         for to, messages in sends.items():
             if type(to) is not bytes or to.startswith(DOOR_PREFIX):
                 continue
+            if self._details:
+                self._shorten(to, messages)
             for message in messages:
                 if type(message) is Got:
                     if message.register and has_head(message.record):
@@ -80,17 +106,18 @@ class WholeValues:
                 del sends[to]
             if not self.waiting:
                 self._local.outbox.soon(self._tasks.start, self._work())
-            self.waiting.append((to, reply, self._local.now + config.BALLOT_LIFE_MS))
+            detail = self._details.pop((to, reply.rid), WHOLE)
+            self.waiting.append((to, reply, self._local.now + config.BALLOT_LIFE_MS, detail))
 
     def _work(self) -> Coroutine[None]:
         local = self._local
         while self.waiting:
-            client, reply, deadline = self.waiting[0]
+            client, reply, deadline, detail = self.waiting[0]
             result: Got | Scanned | Failed
             if local.now >= deadline or len(self.waiting) > config.TRANSACTIONS_MAX:
                 result = BUSY
             elif isinstance(reply, Got):
-                record = yield from self._record(reply.record, describes=False)
+                record = yield from self._record(reply.record, describes=detail != WHOLE)
                 result = record if isinstance(record, Failed) else replace(reply, record=record)
             else:
                 result = yield from self._scanned(reply)
@@ -173,6 +200,17 @@ class WholeValues:
                 return failure_of(problem)
             case _:
                 return too_large
+
+
+def _shortened(record: bytes, detail: int) -> bytes:
+    if detail != NO_VALUES:
+        return without_heads(record)
+    return encode_record(
+        [
+            version if version.value is None else replace(version, value=b"", meta=0, intent=None)
+            for version in decode_record(without_heads(record))
+        ]
+    )
 
 
 def _scan_has_head(page: Scanned) -> bool:
