@@ -11,6 +11,9 @@ import re
 from random import Random
 
 from kvnode.fronts.redis.commands import SPECS
+from kvnode.protocol.redis.kinds import LIST, pack_collection
+from kvnode.protocol.redis.rdb.payload import dump_value
+from kvnode.protocol.types import STRING
 from tests.harness.fronts import redis_server as edges
 
 Command = tuple[bytes, ...]
@@ -51,6 +54,11 @@ POOLS = {
     "newid": _words("1-* 2-* 3-* 5-* 5-* 7-* 9-* 9-* 0-* 0-0 3-1 8 x -* 9-18446744073709551615"),
     "edge": _words("- - + + 0 1 (1 2-0 (2-0 5 (5-1 9 (0-0 (- x"),
     "end": _words("LEFT RIGHT left right up"),
+    "payload": (
+        dump_value(STRING, b"7"),
+        dump_value(LIST, pack_collection([b"a", b""])),
+        b"x" * 12,
+    ),
 }
 GRAMMAR = """
 GET k; GETDEL k; STRLEN k; INCR k; DECR k; GETRANGE k n n; SUBSTR k n n; SETRANGE k n text
@@ -65,6 +73,7 @@ BITFIELD_RO k [GET field bit] [GET field bit|SET field bit n]
 
 DEL k [k] [k]; UNLINK k [k]; EXISTS k [k] [k]; TOUCH k [k]; TYPE k; RENAME k k; RENAMENX k k
 COPY k k [DB db] [REPLACE]; MOVE k db; SELECT db; KEYS glob; DBSIZE; FLUSHDB [SYNC|ASYNC]
+DUMP nokey; RESTORE k (0|0|-1|x) payload [REPLACE] [ABSTTL] [IDLETIME n|FREQ n] [FREQ n]
 SCAN 0 COUNT 1000 [MATCH glob] [TYPE string|TYPE hash|TYPE zset]
 EXPIRE k s [NX|xx] [XX]; PEXPIRE k s [NX|XX]; EXPIREAT k at [NX|XX|GT] [LT]; PEXPIREAT k atms [gt|lt]
 TTL k; PTTL k; EXPIRETIME k; PEXPIRETIME k; PERSIST k; OBJECT (REFCOUNT|FREQ) nokey
