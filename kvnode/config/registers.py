@@ -116,6 +116,9 @@ QUEUE_MS_MAX = 10_000
 SLOW_SCRIPT_MS = 50
 """Once the Lua process has taken so long, transactions without scripts no longer wait for those with."""
 
+SLICE_WORK, PAGE_WORK = 50_000, 200
+"""How many entries of large collections an evaluation handles in one turn, and as how many a page counts."""
+
 LARGE_PLAN_KEYS = 32
 """An evaluation with more keys and pages may have taken long. Its requests leave in the next turn, which
 knows the time."""

@@ -1,4 +1,4 @@
-"""The evaluation of a batch on given contents: by the Lua process if it has scripts, else at once.
+"""The evaluation of a batch on given contents: by the Lua process if it has scripts, else in the node.
 
 Promises: a run that lacks a key or a page leaves no write and no message. The next one has the same
 random numbers and, if the versions allow it, the same time, so it asks for the same names. Never:
@@ -8,6 +8,7 @@ decides whether an evaluation counts (`commit.py`, `pagedreads.py`).
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from operator import attrgetter
 from typing import TypeAlias
 
@@ -24,12 +25,14 @@ from kvnode.core.functions.paged.reader import READS_TOO_MUCH
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Publishes
 from kvnode.core.state.questions import Asker
-from kvnode.core.tasks.scheduler import Outcome, Steps
+from kvnode.core.tasks.scheduler import Coroutine, Outcome, Steps
 from kvnode.core.transactions.copies import Copies
 from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.scriptclock import ScriptClock, time_of
+from kvnode.core.transactions.slices import SlicedEvaluations
 from kvnode.protocol.messages import Error, Failed
 from kvnode.protocol.redis.databases import TABLES_HEADER
+from kvnode.protocol.redis.kinds import HEAD_KINDS
 from kvnode.protocol.redis.pages import GROUPS_PROTOCOL, PAGED_PROTOCOL
 from kvnode.protocol.transactions import Transact
 from kvnode.protocol.types import Address, Time, WallMillis
@@ -50,7 +53,7 @@ TOO_MANY_RUNS = refused_read(
     f"ERR the script still needed further keys or pages after {config.SCRIPT_RUNS_MAX} runs: name its "
     "keys in KEYS, or let it do less. It has written nothing"
 )
-_version_of = attrgetter("cas")
+_version_of, _kind_of = attrgetter("cas"), attrgetter("kind")
 
 
 class Batch(Struct, eq=False, gc=False):
@@ -58,6 +61,8 @@ class Batch(Struct, eq=False, gc=False):
 
     requests: list[tuple[Address, Transact]]
     has_scripts: bool
+    sliced: bool = False
+    """Whether its evaluation may take several turns. A read outside the queue would find its pages changed."""
     seed: int = 0
     pages: dict[bytes, bytes] = {}
     """Those that were fetched for it, by their digests."""
@@ -89,11 +94,12 @@ class Evaluator:
         self._rids = rids
         self._publisher = publisher
         self._clock = ScriptClock()
+        self._slices = SlicedEvaluations(local.outbox)
         self.copies = Copies(local, rids)
 
     def evaluate(
         self, batch: Batch, contents: Mapping[bytes, Content], wall: WallMillis | None = None
-    ) -> Steps[Evaluated]:
+    ) -> Coroutine[Evaluated]:
         """Run a batch until it has all its pages. wall: its time, if not the nearest to now."""
         local = self._local
         if self._publisher.staged:
@@ -108,6 +114,9 @@ class Evaluator:
                 (result,) = yield [job]
                 if local.now > patience and len(batch.requests) == 1:
                     return NO_LUA  # its time is long past. In a batch the process refuses the late ones
+            elif batch.sliced and not HEAD_KINDS.isdisjoint(map(_kind_of, contents.values())):
+                run = partial(paging.evaluate, local.functions, job, self.copies.own_page)
+                result = yield from self._slices.run(run)
             else:
                 result = paging.evaluate(local.functions, job, self.copies.own_page)
             if type(result) is not ScriptResult or len(result.replies) != len(batch.requests):

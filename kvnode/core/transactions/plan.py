@@ -67,7 +67,7 @@ class Planner:
         self._tasks = tasks
         self._evaluator = evaluator
         self._members = members
-        self.batch = Batch([], members[0].has_scripts)
+        self.batch = Batch([], members[0].has_scripts, sliced=True)
         keys = members[0].request.keys
         if len(members) > 1:
             keys = list({key: None for each in members for key in each.request.keys})

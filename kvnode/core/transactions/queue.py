@@ -164,7 +164,10 @@ class CommitQueue:
 
     def _lua_is_slow(self) -> bool:
         since = self.local.now - config.SLOW_SCRIPT_MS
-        return any(0 < each.planner.evaluating_since < since for each in self._running)
+        planners = [each.planner for each in self._running]
+        return any(
+            each.batch.has_scripts and 0 < each.evaluating_since < since for each in planners
+        )
 
     def top_up(self, commit: BatchCommit) -> None:
         """Add the transactions on the same single key that have come since the batch began."""

@@ -15,6 +15,9 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.functions.paged.tree import ENTRY_OVERHEAD, Draft, Items, Tree, size_of
 
+RUN_ENTRIES_MAX = 32_768
+"""A longer run of drafts is divided in parts, between which the evaluation can be interrupted."""
+
 
 class Balancer:
     """Balances trees for one size of page."""
@@ -62,7 +65,7 @@ class Balancer:
             done += children[at:start]
             at = start
             items: Items = []
-            while at < len(children) and kinds[at] is Draft:
+            while at < len(children) and kinds[at] is Draft and len(items) < RUN_ENTRIES_MAX:
                 items += children[at].items
                 at += 1
             if height > 1:

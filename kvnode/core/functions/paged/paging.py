@@ -33,7 +33,7 @@ from kvnode.core.functions.evaluation import ScriptJob, ScriptResult, Step
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.paged.balance import Balancer
 from kvnode.core.functions.paged.entries import Paged, empty_trees, opened, paged_in
-from kvnode.core.functions.paged.reader import DAMAGED, FindPage, PageReader, PagesMissing
+from kvnode.core.functions.paged.reader import DAMAGED, FindPage, OnWork, PageReader, PagesMissing
 from kvnode.core.functions.paged.tree import each_of
 from kvnode.core.functions.paged.views import empty, extended, plain_value
 from kvnode.core.functions.paged.writing import PageWriter
@@ -74,10 +74,17 @@ WRITES_TOO_MUCH = refused_read(
 class Paging:
     """The large collections of one job."""
 
-    def __init__(self, functions: Functions, job: ScriptJob, find: FindPage | None = None) -> None:
+    def __init__(
+        self,
+        functions: Functions,
+        job: ScriptJob,
+        find: FindPage | None = None,
+        on_work: OnWork | None = None,
+    ) -> None:
         self._functions = functions
         self._job = job
         self._find = find
+        self._on_work = on_work
         self._used = False
         """Whether there is any."""
         self.oversized: list[bytes] = []
@@ -90,7 +97,7 @@ class Paging:
 
     @cached_property
     def _reader(self) -> PageReader:
-        return PageReader(self._job.pages, self._find)
+        return PageReader(self._job.pages, self._find, self._on_work)
 
     def open(self) -> Changes:
         """The contents of the job, as commands are given them."""
@@ -344,9 +351,14 @@ def _copy(paged: Paged) -> Paged:
     return replace(paged, trees=tuple(trees), head=None)
 
 
-def evaluate(functions: Functions, job: ScriptJob, find: FindPage | None = None) -> ScriptResult:
+def evaluate(
+    functions: Functions,
+    job: ScriptJob,
+    find: FindPage | None = None,
+    on_work: OnWork | None = None,
+) -> ScriptResult:
     """Carry out a job without scripts."""
-    paging = Paging(functions, job, find)
+    paging = Paging(functions, job, find, on_work)
     held, changed, packed = paging.open(), Changes(), []
     for steps in job.transactions:
         try:

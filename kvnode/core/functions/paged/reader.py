@@ -23,6 +23,8 @@ from kvnode.protocol.redis.pages import (
 
 FindPage = Callable[[bytes, bytes], bytes | None]
 """The key and the digest of a page -> that page, if it is at hand."""
+OnWork = Callable[[int], None]
+"""Is told of so many entries that were handled. Other work may be done before it returns."""
 
 DAMAGED = refused_read(
     "ERR a page of this collection is lost or damaged: run kvctl check, and delete the key or "
@@ -41,10 +43,16 @@ class PagesMissing(Exception):
 class PageReader:
     """Decodes each page once."""
 
-    def __init__(self, given: Mapping[bytes, bytes], find: FindPage | None = None) -> None:
+    def __init__(
+        self,
+        given: Mapping[bytes, bytes],
+        find: FindPage | None = None,
+        on_work: OnWork | None = None,
+    ) -> None:
         """`given`: digest -> page. `find` is asked for any other one."""
         self._given = given
         self._find = find
+        self.on_work = on_work
         self._decoded: dict[tuple[bytes, int], list[Any]] = {}
         self._bytes = 0
         self.missing: dict[bytes, bytes] = {}
@@ -73,6 +81,8 @@ class PageReader:
         except msgspec.MsgspecError:
             raise Refused(DAMAGED) from None
         self._decoded[child.digest, height] = items
+        if self.on_work:
+            self.on_work(config.PAGE_WORK + len(items))
         return items
 
     def _count(self, size: int) -> None:

@@ -112,8 +112,14 @@ class Tree(Struct, frozen=True, kw_only=True):
             self.reader.read_ahead(self.collection, [each for each in near if type(each) is Child])
         raise PagesMissing
 
+    def note_work(self, entries: int) -> None:
+        """So many entries were handled: a long evaluation may be interrupted here."""
+        if self.reader is not None and self.reader.on_work:
+            self.reader.on_work(entries)
+
     def draft(self, items: Items, height: int) -> Draft:
         """A changed node as a child."""
+        self.note_work(len(items))
         first = items[0].first if height else items[0][: self.first_bytes]
         return Draft(count_of(items, height), size_of(items, height), first, items)
 

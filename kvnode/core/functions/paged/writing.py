@@ -62,17 +62,20 @@ class PageWriter:
     def _root(self, tree: Tree) -> Root:
         return Root(
             height=tree.height,
-            children=self._children(tree.root, tree.height) if tree.height else [],
+            children=self._children(tree, tree.root, tree.height) if tree.height else [],
             entries=[] if tree.height else tree.root,
             left=tree.left,
             right=tree.right,
         )
 
-    def _children(self, children: Items, height: int) -> list[Child]:
-        return [self._page(each, height - 1) if type(each) is Draft else each for each in children]
+    def _children(self, tree: Tree, children: Items, height: int) -> list[Child]:
+        return [
+            self._page(tree, each, height - 1) if type(each) is Draft else each for each in children
+        ]
 
-    def _page(self, draft: Draft, height: int) -> Child:
-        page = pack_page(self._children(draft.items, height) if height else draft.items)
+    def _page(self, tree: Tree, draft: Draft, height: int) -> Child:
+        tree.note_work(config.PAGE_WORK + len(draft.items))
+        page = pack_page(self._children(tree, draft.items, height) if height else draft.items)
         number = self._take_number()
         self.pages[page_key(self._head.id, number)] = Content(page, kind=PAGE)
         return Child(
