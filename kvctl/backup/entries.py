@@ -5,7 +5,8 @@ and the keys come in byte order. What readers are not shown is left out: tombsto
 duplicates, locks.
 
 A transaction's commit record is the intent of its smallest key, and stays until all other keys are
-released. So it has come by before any key that still has an intent of that transaction.
+released. So it has come by before any key that still has an intent of that transaction. A staged intent
+whose first key has none is committed if it is confirmed (docs/internals/one-round-commit.md).
 """
 
 from __future__ import annotations
@@ -14,7 +15,8 @@ from collections.abc import Iterable, Sequence
 from functools import reduce
 from operator import itemgetter
 
-from kvnode.core.values.consensus import ACCEPTED, HEAD_BYTES, LOCKED, VALUED
+from kvnode.core.values import witnesses
+from kvnode.core.values.consensus import ACCEPTED, HEAD_BYTES, LOCKED, VALUED, unpack_ballot
 from kvnode.core.values.hashtree import Change, HashTree, leaves_of
 from kvnode.core.values.leafsets import NO_HASHES, LeafHashes, leaf_set, overlay, short_hashes
 from kvnode.core.values.marks import mark_of
@@ -35,8 +37,8 @@ class EntryMerger:
     def __init__(self, wall: WallMillis) -> None:
         """`wall`: the moment of the snapshots, by which values have expired or not."""
         self._wall = wall
-        self._committed: set[int] = set()
-        """Transactions whose commit record has come by."""
+        self._committed: dict[int, bool] = {}
+        """Transaction whose first key has come by with its intent -> whether it is committed."""
         self._tree = HashTree()
         self._unsettled: set[int] = set()
         """Leaves whose entries may change while their rows do not: an intent depends on another key,
@@ -59,7 +61,7 @@ class EntryMerger:
                 alive = self._alive(record)
                 merged.append((leaf, key, ABSENT, digest_of(record)))
             if key in accepted and (latest := max(accepted[key], key=_accepted)) >= VALUED:
-                register = self._register(latest[HEAD_BYTES:], alive)
+                register = self._register(key, latest[HEAD_BYTES:], accepted[key], alive)
                 merged.append((leaf, key, ABSENT, mark_of(latest[ACCEPTED])))
                 if alive or latest[0] & LOCKED:
                     self._unsettled.add(leaf)
@@ -81,17 +83,22 @@ class EntryMerger:
             return record if record[0].value is not None else ()
         return live(record, self._wall)
 
-    def _register(self, blob: bytes, beside: Record) -> BackupValue | None:
+    def _register(
+        self, key: bytes, blob: bytes, copies: list[bytes], beside: Record
+    ) -> BackupValue | None:
         """What a round would find in a register, given the value that was accepted last.
 
         beside: the key's live versions, which a deleted register hides unless they are newer.
         """
         (version,) = decode_record(blob)
         value, intent = BackupValue(version.value, version.expires_at, version.meta), version.intent
-        if intent is not None and intent.committed:
-            self._committed.add(intent.id)
-        elif intent is not None and intent.write is not None and intent.id in self._committed:
-            value = BackupValue(*intent.write)
+        if intent is not None:
+            ballot = reduce(witnesses.merged, map(unpack_ballot, map(_accepted, copies)))
+            confirmed = witnesses.is_confirmed(intent, ballot)
+            if key == intent.first:
+                self._committed[intent.id] = intent.committed or confirmed
+            if intent.write is not None and self._committed.get(intent.id, confirmed):
+                value = BackupValue(*intent.write)
         if value.value is not None and not 0 < value.expires_at <= self._wall:
             return value
         hides = beside and (value.value is not None or beside[-1].time <= version.time)

@@ -94,6 +94,19 @@ INTENT_WAIT_MS_MIN, INTENT_WAIT_MS_MAX = 40, 1_200
 """The bounds of that wait, whatever clocks say. An older transaction that holds keys itself waits for
 the shorter time only."""
 
+STAGED_WAIT_MS = 50
+"""The same wait for a staged intent. To settle it early aborts nothing that all owners have."""
+
+STAGING_LATE_MS, STAGING_SILENT_MS = 15, 500
+"""How long a commit in one round waits for the last owner, and for any. Then it confirms its intents at the
+other two, or settles them."""
+
+STAGING_KEYS_MAX, STAGING_BYTES_MAX = 512, 1024 * 1024
+"""The keys of a commit in one round, and their old and new values: one message. A larger batch takes locks."""
+
+STAGING_PLANS = 3
+"""How often a batch is evaluated for a commit in one round. Then it takes locks."""
+
 TRANSACTION_KEYS_MAX, TRANSACTION_KEY_BYTES_MAX = 16_384, 1024 * 1024
 """Keys of one transaction, and their bytes together: its commit record lists them. More are refused."""
 

@@ -141,6 +141,7 @@ class Node:
         local, registering = self._local, self._registering
         every = Mechanisms()
         every.add(local.peers, self.admission.overload, self._glances, self._reader, quick=True)
+        every.add(registering.staging, quick=True)
         every.add(self._writer, self._forwarder, local.members, self._proposer, quick=True)
         every.add(local, local.activity, self._reception.transactions, self.snapshots)
         every.add(self._notifications, self.membership, self._tenures, self._recovery)

@@ -7,6 +7,8 @@ Never: are accepted from a client.
     PrepareRegisters ─► Votes          no lower ballot will be accepted; here is what was accepted last
     AcceptRegisters ─► Votes           these values are accepted under their ballots, durably
     ProposeRegisters ─► Votes          both at once, if nothing later was accepted than the sender has
+    StageRegisters ─► Votes            the same for the intents of one transaction: all of them, or none
+    AdvanceRegisters ─► Votes          those intents are confirmed; or released, which is not answered
     WantRegister                       a round waits its turn; it is not answered
     ReadRegister ─► RegisterRead       what was promised and accepted: a majority that agrees needs no ballot
     ReapRegister ─► RegisterReapAnswer a deleted register goes once all owners hold just its tombstone
@@ -102,6 +104,29 @@ class ProposeRegisters(Wire, frozen=True, tag=144):
         if len(self.bases) != len(self.keys):
             return "not every key has one base"
         return _unfit_registers(self, self.bases, checks)
+
+
+STAGING_PROTOCOL = 6
+
+
+class StageRegisters(ProposeRegisters, frozen=True, tag=145):
+    """A `ProposeRegisters` that is accepted for all keys or none. Since protocol 6."""
+
+
+class AdvanceRegisters(Wire, frozen=True, tag=146):
+    """Asks to accept staged registers under a later ballot of their transaction. Since protocol 6."""
+
+    rules = Rules(Role.NODE, EpochRule.EACH_KEY)
+
+    rid: Rid
+    epoch: Count
+    deadline: Count
+    keys: Keys
+    epochs: Counts
+    ballot: Ballot
+
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        return _unfit_columns(self.keys, self.epochs, self.keys)
 
 
 def checksum_of(parts: list[bytes]) -> int:

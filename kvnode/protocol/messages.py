@@ -21,12 +21,14 @@ from kvnode.protocol.annotations import GossipAnnotations
 from kvnode.protocol.caches import AskDeclarations, MemberDeclarations
 from kvnode.protocol.consensus import (
     AcceptRegisters,
+    AdvanceRegisters,
     PrepareRegisters,
     ProposeRegisters,
     ReadRegister,
     ReapRegister,
     RegisterRead,
     RegisterReapAnswer,
+    StageRegisters,
     Votes,
     WantRegister,
 )
@@ -163,6 +165,8 @@ Message: TypeAlias = (
     | WriteBatch
     | PrepareRegisters
     | ProposeRegisters
+    | StageRegisters
+    | AdvanceRegisters
     | AcceptRegisters
     | Votes
     | WantRegister
@@ -241,6 +245,7 @@ __all__ = [
     "MESSAGE_TYPES",
     "AcceptRegisters",
     "Accepting",
+    "AdvanceRegisters",
     "Alive",
     "Answer",
     "AskDisk",
@@ -352,6 +357,7 @@ __all__ = [
     "SpanFile",
     "SpanHash",
     "StageChange",
+    "StageRegisters",
     "StageRegroup",
     "Staged",
     "StagedNow",

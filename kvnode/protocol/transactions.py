@@ -24,7 +24,11 @@ HOLD, COMMIT, ABORT, RELEASE = b"tx:hold", b"tx:commit", b"tx:abort", b"tx:relea
 """Functions of the `Put` that a coordinator sends to each key (`core/registers/intents.py`). The first
 argument is a packed `Intent`, whose `until` is a duration. Those of `kv:exec` follow for a hold, and
 may for a commit."""
-ENDINGS = frozenset((COMMIT, ABORT, RELEASE))
+DECIDE, RESOLVE = b"tx:decide", b"tx:resolve"
+"""Two more for staged intents: the first asks the first key, and the second ends an intent without it."""
+IS_COMMITTED, IS_ABORTED, WAS_COMMITTED, NEVER_COMMITTED, FORGOTTEN = range(5)
+"""How the reply of `DECIDE` begins. With the first two the intent is there, and the other keys follow."""
+ENDINGS = frozenset((COMMIT, ABORT, RELEASE, DECIDE, RESOLVE))
 INTENT_WRITES = ENDINGS | {HOLD}
 NO_INTENT, DONE = 0, 1
 """Replies of the three endings. A committed intent answers with its other keys instead."""

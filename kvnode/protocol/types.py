@@ -92,7 +92,11 @@ class Intent(Struct, frozen=True, array_like=True, gc=False):
     committed: bool = False
     """Set in the first key alone, which has its new value then."""
     others: tuple[WireKey, ...] = ()
-    """The other keys of a committed transaction."""
+    """In the first key of a committed or staged transaction: its other keys."""
+    staged: Ballot | None = None
+    """The ballot of a commit in one round, without witnesses; None for a lock."""
+    confirmed: bool = False
+    """Whether a round has found two witnesses of a staged intent."""
 
 
 class Version(Struct, frozen=True, array_like=True, gc=False):

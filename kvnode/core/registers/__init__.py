@@ -19,6 +19,8 @@ lanes.py        lets this node write one key only once at a time
 waiting.py      rounds that wait for a transaction, or for another node
 rules.py        what is wrong with a `strong` request, or with its condition
 intents.py      the writes by which a transaction locks, commits and frees a register
+staging.py      commits a transaction on keys with the same owners in one round
+staged.py       what that makes of one register
 stragglers.py   owners that had not accepted when the client was answered
 repair.py       brings owners to one value, by a round
 reaper.py       drops deleted registers

@@ -4,7 +4,7 @@ Promises: no acceptance leaves before it is durable, and no promise before it or
 (`state/promises.py`). None is ever taken back; no ballot is acted on after its deadline. Never: votes while
 this node may have lost a vote, or with a damaged register; decodes a value: its proposer has made it, and
 a checksum covers its way here. Input: PrepareRegisters, AcceptRegisters, ProposeRegisters,
-ReadRegister.
+StageRegisters, AdvanceRegisters, ReadRegister.
 
 A register is kept apart from the key's versions. A proposer asks the acceptor of its own node like
 any other: its vote, too, counts only after its commit (docs/internals/requests.md "Unique numbers").
@@ -18,6 +18,7 @@ from typing import Any
 from kvnode import config
 from kvnode.core.registers.round import is_recent
 from kvnode.core.registers.safety import assert_acceptable
+from kvnode.core.registers.staged import advanced, is_staged_under
 from kvnode.core.registers.waiting import OpenPrepares, Waiters
 from kvnode.core.state.floors import with_floor
 from kvnode.core.state.local import Local
@@ -37,13 +38,16 @@ from kvnode.core.values.consensus import (
     unpack_ballot,
 )
 from kvnode.core.values.store import EXHAUSTED
+from kvnode.core.values.witnesses import RELEASED
 from kvnode.protocol.consensus import (
     AcceptRegisters,
+    AdvanceRegisters,
     KeyVote,
     PrepareRegisters,
     ProposeRegisters,
     ReadRegister,
     RegisterRead,
+    StageRegisters,
     Verdict,
     Votes,
 )
@@ -52,6 +56,7 @@ from kvnode.protocol.requests import HEDGING_PROTOCOL
 from kvnode.protocol.types import NO_BALLOT, NodeId, Time
 
 Proposal = AcceptRegisters | ProposeRegisters
+Request = PrepareRegisters | AdvanceRegisters | Proposal
 SECOND_VALUE = "it has accepted another value under this ballot"
 
 
@@ -140,7 +145,7 @@ class Acceptor:
         local = self._local
         keys = request.keys
         kept, promised, votes = self._registers(request)
-        bases = request.bases if type(request) is ProposeRegisters else None
+        bases = request.bases if isinstance(request, ProposeRegisters) else None
         may_hide_versions = bases and self._outbox.any_records
         short_of_room = local.store.fullness
         in_memory = local.promises.ballots
@@ -170,6 +175,8 @@ class Acceptor:
                 if ballot <= own[PROMISED] or (key in in_memory and ballot < in_memory[key]):
                     assert_acceptable(key, own, register, in_memory)
                 accepted[key] = register
+        if votes and type(request) is StageRegisters:
+            accepted = {}
         self._outbox.keep_registers(accepted)
         local.promises.forget(accepted)
         self._prepares.close(sender, accepted)
@@ -184,12 +191,33 @@ class Acceptor:
             self._outbox.note_unsynced(sender, listed)
         return listed
 
+    def on_advance(self, sender: NodeId, request: AdvanceRegisters) -> None:
+        """Confirm or release staged registers, each unless it has promised a higher ballot."""
+        local, ballot = self._local, request.ballot
+        kept, promised, votes = self._registers(request)
+        packed, accepted = pack_ballot(ballot), {}
+        for place, key in enumerate(request.keys):
+            if place in votes:
+                continue
+            if packed < promised[place] or not is_staged_under(kept[place], ballot):
+                votes[place] = _outbid(place, promised[place])
+                continue
+            accepted[key] = advanced(key, kept[place], ballot)
+            assert_acceptable(key, kept[place], accepted[key], local.promises.ballots)
+        if ballot.by & RELEASED == RELEASED:
+            self._outbox.defer_registers(accepted)
+            return self._wake_all(request.keys if self._waiters.count else [])
+        self._outbox.keep_registers(accepted)
+        listed = list(votes.values())
+        self._outbox.note_unsynced(sender, listed)
+        return self._outbox.ack(sender, Votes(request.rid, listed))
+
     def _wake_all(self, keys: list[bytes]) -> None:
         for key in keys:
             self._wake(key)
 
     def _registers(
-        self, request: PrepareRegisters | Proposal
+        self, request: Request
     ) -> tuple[list[bytes], list[PackedBallot], dict[int, KeyVote]]:
         """The registers of a batch, the lowest ballot that each takes, and by their places the votes
         for the keys on which this node may not act.
@@ -212,7 +240,7 @@ class Acceptor:
         kept: list[Any] = found if whole else [register or NO_REGISTER for register in found]
         return kept, local.promises.of(keys, kept, routes), votes
 
-    def _refusal(self, request: PrepareRegisters | Proposal) -> str:
+    def _refusal(self, request: Request) -> str:
         """Why no key of a batch is acted on; empty if they may be."""
         left = request.deadline - self._local.steady
         if not 0 <= left <= config.BALLOT_LIFE_MS + config.SKEW_MS:

@@ -298,7 +298,7 @@ class RoundBatches:
         """Let rounds build on the latest of the values that owners have. False if one is malformed."""
         rounds = batch.rounds
         for key, register in registers.items():
-            if key not in rounds or (packed := register[ACCEPTED]) <= rounds[key].accepted:
+            if key not in rounds or (packed := register[ACCEPTED]) == rounds[key].accepted:
                 continue
             one = rounds[key]
             if len(register) <= HEAD_BYTES:
@@ -307,8 +307,11 @@ class RoundBatches:
             record = value_of(self._local, accepted, register[HEAD_BYTES:])
             if not record or accepted > batch.ballot:
                 return False
-            one.accepted = packed
-            one.record = record
+            if one.record:
+                one.take_copy(accepted, record)
+            else:
+                one.accepted = packed
+                one.record = record
         return True
 
     def _on_own_votes(self, answer: tuple[RoundBatch, list[bytes], list[KeyVote]]) -> None:

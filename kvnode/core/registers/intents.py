@@ -12,6 +12,8 @@ by one write of its first key, never both. Never: looks at another key (`core/tr
     abort     "gone"                drops the intent: "aborted"       tells the other keys
     release   "gone"                the result becomes the value      drops the intent
 
+A staged intent (`staged.py`) is released or dropped as whoever settles it says.
+
 Any other write of a locked key waits, and so does a read unless the intent is committed.
 
 A locked value does not expire for its own transaction: what the coordinator has computed is kept as it
@@ -31,16 +33,19 @@ from kvnode.core.functions.registry import Functions
 from kvnode.core.functions.stored import Write, content_of, digest_of_write, stored
 from kvnode.core.functions.together import UNREADABLE, names_in, pack_step
 from kvnode.core.registers.effect import Effect, version_of, within
+from kvnode.core.registers.staged import decision, released
 from kvnode.protocol.redis.kinds import HEAD_KINDS
 from kvnode.protocol.requests import Put
 from kvnode.protocol.transactions import (
     ABORT,
+    DECIDE,
     DONE,
     ENDINGS,
     HOLD,
     INTENT_WRITES,
     NO_INTENT,
     RELEASE,
+    RESOLVE,
 )
 from kvnode.protocol.types import Ballot, Intent, Record, Version, WallMillis
 
@@ -86,8 +91,13 @@ def intent_effect(
         if isinstance(reply, tuple):
             new = replace(old, intent=Intent(own.id, own.began, own.first, wall + own.until, write))
             reply = (*reply, (old.expires_at, content_of(old).lease))
+    elif ask.function == DECIDE:
+        reply = decision(old, own.staged) if own.staged else UNREADABLE
     elif held is None or held.id != own.id:
         reply = NO_INTENT
+    elif held.staged and not held.committed:
+        commits = ask.function == RELEASE or (ask.function == RESOLVE and held.confirmed)
+        new = released(ask.key, old) if commits else replace(old, intent=None)
     elif ask.function == RELEASE:
         new = _released(old, held, ballot)
     elif held.committed:

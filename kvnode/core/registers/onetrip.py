@@ -63,10 +63,11 @@ class OneTripWrites:
             poll = local.routes.poll(one.partition)
             register = registers[key]
             if not healthy.issuperset(poll.members):
-                healthy.update(filter(self._is_healthy, poll.members))
+                healthy.update(filter(self.is_healthy, poll.members))
             safe = (
                 poll.need == 2
                 and not poll.sides
+                and not (one.record and one.record[0].intent and one.record[0].intent.staged)
                 and not self._acceptor.abstains(one.partition, damaged=register is None)
                 and (key not in unsynced or self._ballots.drew(unpack_ballot(one.accepted)))
                 and not (any_records and self._acceptor.newest_beside(key, register or b""))
@@ -78,7 +79,7 @@ class OneTripWrites:
                 others.append(one)
         return selected, others
 
-    def _is_healthy(self, peer: NodeId) -> bool:
+    def is_healthy(self, peer: NodeId) -> bool:
         """If a peer may not vote, a Prepare is better: unanswered, it has left no trace."""
         peers = self._local.peers
         if peer in peers.avoided or peer in peers.full or peer in peers.stopping:

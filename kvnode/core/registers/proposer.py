@@ -45,7 +45,7 @@ from kvnode.core.functions.packing import pack_reply
 from kvnode.core.registers.acceptor import Acceptor
 from kvnode.core.registers.batches import RoundBatches
 from kvnode.core.registers.choice import as_of
-from kvnode.core.registers.intents import blocks
+from kvnode.core.registers.intents import blocks, intent_of
 from kvnode.core.registers.lanes import Lanes
 from kvnode.core.registers.onetrip import ONE_TRIP_PROTOCOL, OneTripWrites
 from kvnode.core.registers.outcomes import (
@@ -65,6 +65,7 @@ from kvnode.core.registers.round import (
     refuse,
     repeated,
 )
+from kvnode.core.registers.staged import as_found
 from kvnode.core.registers.stragglers import Missed, Stragglers
 from kvnode.core.registers.waiting import OpenPrepares, Settle, Waiters, rank_of
 from kvnode.core.state.ballots import Ballots
@@ -83,6 +84,7 @@ from kvnode.core.values.consensus import (
     pack_ballot,
     unpack_ballot,
 )
+from kvnode.core.values.witnesses import CONFIRMED, same_proposal, with_bits
 from kvnode.protocol.consensus import ProposeRegisters
 from kvnode.protocol.messages import Error, Get, Got, Put
 from kvnode.protocol.requests import LATE_FOR_STRONG
@@ -130,6 +132,8 @@ class Proposer:
         """Rounds that need a ballot, until this turn ends. Invariant: none between turns."""
         self._gathered: list[Round] = []
         """Rounds that wait for more, or for the ceiling: until the next tick at most."""
+        self.reserved: dict[bytes, Callable[[bytes], None]] = {}
+        """Key of a commit in one round -> whom to tell when a write of it is over. New writes wait."""
         self.waiters = Waiters()
         self.remote = RemoteWrites(local, forward)
         self.open_prepares = OpenPrepares(local)
@@ -138,7 +142,7 @@ class Proposer:
         self.reads = RegisterReads(local, self, silent)
         self.acceptor = Acceptor(local, self.open_prepares, self.waiters, self.wake)
         self.batches = RoundBatches(local, ballots, self, self.acceptor, self.stragglers, silent)
-        self._one_trip = OneTripWrites(local, self.acceptor, self.batches.voters, silent)
+        self.one_trip = OneTripWrites(local, self.acceptor, self.batches.voters, silent)
 
     # ---- the beginning ---------------------------------------------------------------------
 
@@ -230,7 +234,7 @@ class Proposer:
             if self._holds_back(one):
                 continue
             if one.after:
-                local.clock.mint({}, above=one.after)  # so that the ballot is later, too
+                self._date_after(one)
             if promise > one.highest:
                 one.highest = promise
             if one.needs_prepare:
@@ -238,7 +242,7 @@ class Proposer:
             else:
                 first_attempts.append(one)
         registers = dict(zip(keys, found, strict=True))
-        selected, others = self._one_trip.select(first_attempts, registers)
+        selected, others = self.one_trip.select(first_attempts, registers)
         if selected:
             others += self._propose_in_one_trip(selected, registers)
         for one in others:
@@ -256,9 +260,15 @@ class Proposer:
             one.accepted = NOT_ACCEPTED
             one.record = ()
             if one.after:
-                local.clock.mint({}, above=one.after)
+                self._date_after(one)
             self.batches.prepare(one)
         return own
+
+    def _date_after(self, one: Round) -> None:
+        """Have a round's ballot be later than its write asks. The clock follows no time far ahead."""
+        self._local.clock.mint({}, above=one.after)
+        if (intent := intent_of(one.writes[0])) and intent.staged:
+            one.highest = max(one.highest, pack_ballot(intent.staged))
 
     def _holds_back(self, one: Round) -> bool:
         """End a round that is overdue, or park one that must wait for others. False if it goes on."""
@@ -269,6 +279,8 @@ class Proposer:
         if one.deadline <= self._local.now:
             one.again_at = one.deadline  # no owner is to blame
             self.fail(one, *one.overdue(self._local))
+        elif one.ask.key in self.reserved and type(one.ask) is Put:
+            self.open_prepares.yielding.setdefault(one.ask.key, []).append(one)
         elif intent and not one.needs_prepare and blocks(intent, one.writes[0]):
             self._wait(one, intent)
         elif self.open_prepares.older(one.ask.key, one.began) and _may_yield(one):
@@ -284,13 +296,13 @@ class Proposer:
     ) -> list[Round]:
         """Promise a ballot here, and propose from this node's copies. Returns those that need a Prepare."""
         local = self._local
-        ballot = self._one_trip.ballot_for(rounds)
+        ballot = self.one_trip.ballot_for(rounds)
         if local.standing.refusal or not local.promises.fits_in_memory(
             ballot, local.confirmed_wall
         ):
             return rounds
         if not local.promises.cover(ballot):
-            if not self._one_trip.waits_for_ceiling(self._release):
+            if not self.one_trip.waits_for_ceiling(self._release):
                 return rounds
             self._gathered += rounds
             return []
@@ -353,6 +365,8 @@ class Proposer:
     def _current_value(self, one: Round) -> Record | None:
         """What a round builds on, with its expiry applied. None if it needs a later ballot."""
         current = one.record
+        if current and current[0].intent is not None and current[0].intent.staged:
+            current = (as_found(one.ask.key, current[0], unpack_ballot(one.accepted)),)
         if current and current[0].time >= one.ballot.time:
             # Two nodes may draw ballots of one time. But who compares the times of a key's versions,
             # such as a memcached client with its `cas`, must find a later one later.
@@ -419,6 +433,8 @@ class Proposer:
         self._over(one)
         one.riders = ()
         (own,) = self._outbox.registers_of((key,)) if seen is not None else (None,)
+        if seen is not None and intent.staged and same_proposal(seen, intent.staged):
+            seen = with_bits(seen, CONFIRMED)
         if seen is not None and own and own[ACCEPTED] > pack_ballot(seen):
             self.wake(key)  # the Accept that would wake it has come already
 
@@ -487,6 +503,8 @@ class Proposer:
         """A request has its answer: the next write of the key may begin."""
         if type(one.ask) is Put and (following := self.lanes.leave(one, self._local.now)):
             self.filling.append(following)
+        if self.reserved and one.ask.key in self.reserved:
+            self._outbox.soon(self.reserved[one.ask.key], one.ask.key)
 
     # ---- what goes wrong -------------------------------------------------------------------
 

@@ -10,12 +10,14 @@ Owners that differ mostly have a write under way. So a read asks again before it
 from __future__ import annotations
 
 from collections.abc import Collection
+from operator import attrgetter
 
 from kvnode import config
 from kvnode.core.registers.round import ITSELF, Proposing, Round, Silent, gives_up, value_of
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
 from kvnode.core.values.consensus import READ, pack_ballot, reads_in_one_trip, unpack_ballot
+from kvnode.core.values.witnesses import same_proposal
 from kvnode.protocol.consensus import ReadRegister, RegisterRead
 from kvnode.protocol.messages import Error, ReplicaRefused
 from kvnode.protocol.types import Millis, NodeId, expired, time_to_wall
@@ -59,9 +61,12 @@ class RegisterReads:
         one.told[sender] = told
         one.newest = max(one.newest, told.newest)
         one.highest = max(one.highest, pack_ballot(told.promised))
-        alike = [node for node, other in one.told.items() if other.accepted == told.accepted]
-        quiet = [node for node in alike if one.told[node].promised == told.accepted]
+        alike = [
+            node for node, other in one.told.items() if same_proposal(other.accepted, told.accepted)
+        ]
+        quiet = [node for node in alike if one.told[node].promised == one.told[node].accepted]
         if not one.thorough and reads_in_one_trip(one.poll, alike, quiet):
+            told = max([one.told[node] for node in alike], key=attrgetter("accepted"))
             record = value_of(local, told.accepted, told.record)
             if why := local.standing.refusal:  # it could not tell whether a value has expired
                 del self.rounds[told.rid]

@@ -28,7 +28,9 @@ from kvnode.core.values.consensus import (
     Phase,
     Poll,
     pack_ballot,
+    unpack_ballot,
 )
+from kvnode.core.values.witnesses import merged
 from kvnode.protocol.consensus import KeyVote, RegisterRead
 from kvnode.protocol.messages import Answer, Error, Failed, Get, Got, Put, Story, Written
 from kvnode.protocol.types import (
@@ -127,8 +129,14 @@ class Round(Struct, gc=False):
         for vote, record in self.promises:
             self.newest = max(self.newest, vote.newest)
             self.follows_another |= is_recent(vote.promised, self.ballot)
-            if pack_ballot(vote.accepted) > self.accepted:
-                self.accepted, self.record = pack_ballot(vote.accepted), record
+            self.take_copy(vote.accepted, record)
+
+    def take_copy(self, accepted: Ballot, record: Record) -> None:
+        """Build on what a promising owner has accepted, if that is later."""
+        known = unpack_ballot(self.accepted)
+        if accepted > known:
+            self.record = record
+        self.accepted = pack_ballot(merged(accepted, known))
 
     @property
     def after(self) -> int:

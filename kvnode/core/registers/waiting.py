@@ -100,6 +100,8 @@ def _patience(one: Round, intent: Intent, wall: WallMillis) -> Millis:
     Wound-wait: transactions that hold keys can wait for each other in a circle, and each circle has an
     older one that waits for a younger one. That one does not wait for long.
     """
+    if intent.staged:  # no release follows once a round has carried it on
+        return 0 if intent.confirmed else config.STAGED_WAIT_MS
     own = intent_of(one.ask) if isinstance(one.ask, Put) else None
     wounds = own and own.first != one.ask.key and own.began <= intent.began
     if wounds and not intent.committed:
@@ -169,6 +171,10 @@ class OpenPrepares:
                 if theirs < began and asked > self._local.now - config.YIELD_MS:
                     return True
         return False
+
+    def any_older(self, keys: Iterable[bytes], began: Time) -> bool:
+        """The same for several keys."""
+        return any(self._rounds.values()) and any(self.older(key, began) for key in keys)
 
     def on_tick(self, now: Millis) -> None:
         """Forget the rounds that were given up."""

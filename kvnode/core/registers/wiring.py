@@ -15,6 +15,7 @@ from kvnode.core.registers.recovery.holes import Holes
 from kvnode.core.registers.recovery.rejoin import Rejoin
 from kvnode.core.registers.remote import Forward
 from kvnode.core.registers.repair import RegisterRepair
+from kvnode.core.registers.staging import Staging
 from kvnode.core.registers.waiting import Settle
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.dispatch import Handled, from_node
@@ -68,6 +69,7 @@ class Registering:
         )
         proposer = self.proposer
         self.acceptor = proposer.acceptor
+        self.staging = Staging(local, proposer)
         self.intake = Intake(local, self.proposer, to_eventual)
         self.reaper = RegisterReaper(
             local,
@@ -85,6 +87,8 @@ class Registering:
             from_node(m.PrepareRegisters, self._on_prepare),
             from_node(m.AcceptRegisters, self.acceptor.on_accept),
             from_node(m.ProposeRegisters, self._on_propose),
+            from_node(m.StageRegisters, self._on_propose),
+            from_node(m.AdvanceRegisters, self.acceptor.on_advance),
             from_node(m.WantRegister, self._on_want),
             from_node(m.Votes, questions.route(m.Votes)),
             from_node(m.ReadRegister, self.acceptor.on_read_register),

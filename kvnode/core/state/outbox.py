@@ -85,6 +85,8 @@ class Outbox:
         self._acks: Sends = {}
         self._writes: dict[bytes, Held] = {}
         self._aside: Aside | None = None
+        self.deferred: dict[bytes, bytes] = {}
+        """See `defer_registers`. Invariant: there are none while a turn has anything else aside."""
         self._control: Sends = {}
         self._confirmed: dict[Address, list[int]] = {}
         """The request ids in this turn's `ReplicaWritten` to each address."""
@@ -221,6 +223,17 @@ class Outbox:
             for key in registers.keys() & self._holes.keys() if self._holes else ():
                 del self._holes[key]
 
+    def defer_registers(self, registers: dict[bytes, bytes]) -> None:
+        """The same for registers that every round could derive from what is durable. They are shown at
+        once, and cause no commit: they go with the next one, or with `write_deferred`.
+        """
+        (self.deferred if self._aside is None else self._aside.registers).update(registers)
+
+    def write_deferred(self) -> None:
+        """Have the deferred registers committed in this turn."""
+        if self.deferred:
+            self._set_aside()
+
     def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """The `register` of each key; None for one that is damaged or a hole."""
         found = self._store.registers_of(keys)
@@ -229,6 +242,8 @@ class Outbox:
                 found = list(map(registers.get, keys, found))
         if self._aside is not None and not self._aside.registers.keys().isdisjoint(keys):
             found = list(map(self._aside.registers.get, keys, found))
+        elif self.deferred:
+            found = list(map(self.deferred.get, keys, found))
         # No other register begins with as high a byte as a hole.
         if (not all(found) and None in found) or (found and max(found) >= HOLE):  # type: ignore[operator, type-var]
             for place in [place for place, kept in enumerate(found) if is_hole(kept)]:
@@ -238,7 +253,7 @@ class Outbox:
 
     def register(self, key: bytes) -> bytes:
         """The key's register, what this turn made of it included. Raises `Unreadable`."""
-        found = self._aside.registers.get(key) if self._aside is not None else None
+        found = (self.deferred if self._aside is None else self._aside.registers).get(key)
         if found is None and self._committing:
             for _, _, registers in reversed(self._committing):
                 found = registers.get(key)
@@ -262,7 +277,7 @@ class Outbox:
 
     def durable_register(self, key: bytes) -> bytes | None:
         """The key's register; None while a change of it is not durable, or if it is damaged."""
-        if self._aside is not None and key in self._aside.registers:
+        if key in (self.deferred if self._aside is None else self._aside.registers):
             return None
         for _, _, registers in self._committing:
             if key in registers:
@@ -301,6 +316,9 @@ class Outbox:
     def _set_aside(self) -> Aside:
         if self._aside is None:
             self._aside = Aside({}, {})
+            if self.deferred:
+                self._aside.registers.update(self.deferred)
+                self.deferred.clear()
         return self._aside
 
     @property
@@ -335,8 +353,7 @@ class Outbox:
         if registers:
             for _, _, written in self._committing:
                 fresh |= written
-            if self._aside is not None:
-                fresh |= self._aside.registers
+            fresh |= self.deferred if self._aside is None else self._aside.registers
         else:
             fresh = {key: held.blob for writes in self._layers() for key, held in writes.items()}
         keys = sorted([key for key in fresh if span.low <= key < span.high], reverse=span.reverse)

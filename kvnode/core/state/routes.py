@@ -9,7 +9,7 @@ both, and needs W of each: `asked` names all of them, `sides` the two sets.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from kvnode.core.values.consensus import Poll, poll_of
 from kvnode.protocol.ring import Partition, Ring, Step, hash_slot, hash_slots, majority, shift_of
@@ -143,6 +143,15 @@ class Routes:
         """The other owners of a key; None if this node is no owner, or if the key moves."""
         partition = hash_slot(key) >> self.shift
         return None if partition in self.pending else self.peers[partition]
+
+    def common_peers(self, keys: Iterable[bytes]) -> tuple[NodeId, ...] | None:
+        """`settled_peers` of some keys, if all have the same."""
+        common = None
+        for peers in map(self.settled_peers, keys):
+            if peers is None or (common not in (None, peers) and set(peers) != set(common or ())):
+                return None
+            common = peers
+        return common
 
     def poll(self, partition: int) -> Poll:
         """Whom a ballot asks: all holders, and while the partition moves a majority of each set must

@@ -4,28 +4,30 @@ Promises: every reply rests on contents that its keys held at one moment, at whi
 Never: holds a lock while a batch is evaluated for the first time.
 
     evaluate     on guesses, without a lock (`plan.py`)
-    validate     by one read, by `kv:swap`, or by the holds of its locks (`locking.py`)
+    validate     by one read, by `kv:swap`, by staging (`oneround.py`), or by locks (`locking.py`)
                  a wrong guess: evaluate again on what was found, and keep the locks
-    commit       the swap, or the first key
+    commit       the swap, the staged intents, or the first key
 
 See docs/internals/commit-queue.md.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Protocol, TypeAlias, TypeGuard
 
 from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions import GONE, Content, Reply
+from kvnode.core.functions.content import version_of
 from kvnode.core.functions.evaluation import swapping
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.state.local import Local
 from kvnode.core.tasks.scheduler import Coroutine, Future, Tasks
 from kvnode.core.transactions.evaluator import Evaluator
 from kvnode.core.transactions.locking import (
+    ABORTED,
     EXPIRING,
     Attempt,
     IntentWrites,
@@ -33,13 +35,14 @@ from kvnode.core.transactions.locking import (
     new_rank,
     reply_of,
 )
+from kvnode.core.transactions.oneround import Stages, decide
 from kvnode.core.transactions.pending import HANDED_BACK, Pending
 from kvnode.core.transactions.plan import BatchPlan, Planner, content_in_record
 from kvnode.core.transactions.receipts import is_used, receipt_with
 from kvnode.core.transactions.sizes import windows
 from kvnode.protocol.messages import Error, Failed, Put, Written
-from kvnode.protocol.transactions import SWAP
-from kvnode.protocol.types import DEFAULT, STRONG, Millis
+from kvnode.protocol.transactions import NEVER_COMMITTED, SWAP
+from kvnode.protocol.types import DEFAULT, STRONG, Intent, Millis
 
 ReadList: TypeAlias = Callable[[list[bytes], Callable[[list[bytes] | None], object]], bool]
 """Begins to read keys at one moment, if it can (`requests/glances.py`)."""
@@ -47,6 +50,13 @@ Progress: TypeAlias = "BatchPlan | Reply | Failed"
 """A plan that is not validated yet; or the end: the packed replies, a problem, null for a WATCH, a failure."""
 
 _SWAPPED = pack_reply(1)
+_FORGOTTEN = Failed(
+    rid=0,
+    epoch=0,
+    error=Error.INDETERMINATE,
+    message="others have ended this transaction, and its keys no longer tell how",
+    maybe_applied=True,
+)
 
 
 class BatchHost(Protocol):
@@ -56,6 +66,7 @@ class BatchHost(Protocol):
     tasks: Tasks
     evaluator: Evaluator
     read_list: ReadList
+    stage: Callable[[], Stages]
     finishing: set[int]
     """The ids of the attempts whose keys this node releases."""
     raced: dict[bytes, Millis]
@@ -96,7 +107,7 @@ class BatchCommit:
         self._declared = len(self.planner.keys) + len(self.planner.overwritten)
         self._rank = new_rank(local)
         self.locks = False
-        """Whether it has begun to lock."""
+        """Whether it has begun to stage or to lock."""
 
     @property
     def _deadline(self) -> Millis:
@@ -119,7 +130,9 @@ class BatchCommit:
                 result.changes or must_lock or self._needs_receipts(result)
             )
             if not (reads_only and (yield from self._confirmed_by_reading(result))):
-                return (yield from self._with_locks(result))
+                self.locks = True
+                left = yield from self._in_one_round(result)
+                return None if left is None else (yield from self._with_locks(left))
             result = result.replies
         assert not isinstance(result, BatchPlan)
         return host.finish(self, result)
@@ -199,12 +212,79 @@ class BatchCommit:
         rid, ms = self._host.tasks.rids.next(), int(self.allowed_ms) or 1
         return Put(rid, key, None, DEFAULT, STRONG, ms, number=self._rank, function=name, args=args)
 
+    # ---- in one round ----------------------------------------------------------------------
+
+    def _in_one_round(self, plan: BatchPlan) -> Coroutine[BatchPlan | None]:
+        """Ends with the plan that needs locks; None if the batch is finished."""
+        attempt = self._host.stage()
+        try:
+            result, unfinished = yield from self._stage(attempt, plan)
+        finally:
+            attempt.end()
+        if isinstance(result, BatchPlan):
+            if unfinished is not None and (yield from self._settle(unfinished, result)):
+                return None
+            if not (self._local.contention.keys and self._host.gives_way(self)):
+                return result
+            result = ABORTED
+        self._host.finish(self, result)
+        return None
+
+    def _stage(self, attempt: Stages, plan: BatchPlan) -> Coroutine[tuple[Progress, Intent | None]]:
+        """Commit on this node's copies. Ends with the plan and its intent if that did not finish."""
+        local, watched = self._local, self.members[0].request.watched
+        for _ in range(config.STAGING_PLANS):
+            wanted = self._wanted(plan)
+            contents = yield from attempt.read(wanted, self._rank, plan.after)
+            if contents is None or not plan.replies or local.now >= self._deadline:
+                break
+            if any(version_of(contents[key]) != seen for key, seen in watched.items()):
+                break
+            handed_back = self.has_forwarded and self._hand_back(contents, plan)
+            if not self.members:
+                return HANDED_BACK, None
+            if not handed_back and plan.holds_with(contents):
+                self._note_users(plan)
+                intent = new_intent(local, min(wanted), 0, self._rank)
+                intent = replace(intent, until=0, staged=attempt.ballot)
+                if not (yield from attempt.commit(wanted, intent, self._deadline)):
+                    return plan, intent
+                local.counters["transactions_committed"] += 1
+                local.counters["transactions_in_one_round"] += 1
+                local.latency.record(int((local.now - self.began) * 1000))
+                return plan.replies, None
+            renewed = yield from self.planner.plan(contents, self.allowed_ms)
+            if not isinstance(renewed, BatchPlan):
+                return renewed, None
+            plan = renewed
+        return plan, None
+
+    def _settle(self, intent: Intent, plan: BatchPlan) -> Coroutine[bool]:
+        """Decide a transaction that was staged. False if it is aborted; else the batch is finished."""
+        host, local = self._host, self._local
+        local.counters["transactions_unfinished"] += 1
+        writes, keys = IntentWrites(local, host.tasks.rids, intent), sorted(self._wanted(plan))
+        found = yield from decide(writes)
+        if isinstance(found, Failed):
+            host.finish(self, replace(found, error=Error.INDETERMINATE, maybe_applied=True))
+            return True
+        committed = found.committed
+        if found.state == NEVER_COMMITTED and local.now > self.began + config.BALLOT_LIFE_MS:
+            committed = None  # the first key may be deleted, and reaped with its write ids
+        if committed is not None:
+            local.counters["transactions_committed" if committed else "transactions_aborted"] += 1
+        if committed is not False:
+            host.finish(self, plan.replies if committed else _FORGOTTEN)
+        host.finishing.add(intent.id)
+        yield from writes.release(keys[1:], found.ending)
+        host.finishing.discard(intent.id)
+        return committed is not False
+
     # ---- with locks ------------------------------------------------------------------------
 
     def _with_locks(self, plan: BatchPlan) -> Coroutine[None]:
         """An attempt that others abort begins again, with its old age."""
         host, local, first = self._host, self._local, self.members[0]
-        self.locks = True
         if first.has_scripts:
             local.counters["scripts_locked"] += len(self.members)
         splits = first.request.pipelined and len(self.members) == 1
@@ -259,7 +339,7 @@ class BatchCommit:
                     return stop
                 if holds is not missing:
                     attempt.share_contents(holds, plan.reads)
-            handed_back = self._hand_back(attempt, plan)
+            handed_back = self._hand_back(attempt.contents, plan)
             if not self.members:
                 return HANDED_BACK
             if handed_back or not (plan.replies and plan.holds_with(attempt.contents)):
@@ -283,14 +363,14 @@ class BatchCommit:
                     wanted[each.receipt.key] = receipt_with(each.receipt, reply)
         return wanted
 
-    def _hand_back(self, attempt: Attempt, plan: BatchPlan) -> bool:
+    def _hand_back(self, contents: Mapping[bytes, Content], plan: BatchPlan) -> bool:
         """Take the forwarded transactions out of the batch that this plan must not commit."""
         unfit, steps = [], range(0)
         for each, reply in zip(self.members, plan.replies, strict=False):
             steps = range(steps.stop, steps.stop + len(each.request.steps))
             if each.receipt is None:
                 continue
-            found = attempt.contents.get(each.receipt.key)
+            found = contents.get(each.receipt.key)
             taken_back = found is not None and is_used(each.receipt, found)
             late = self._local.now >= each.deadline
             publishes = not self.planner.batch.publishing_steps.isdisjoint(steps)

@@ -27,6 +27,7 @@ from kvnode.core.state.ports import Publishes
 from kvnode.core.tasks.scheduler import Coroutine, Steps, Tasks
 from kvnode.core.transactions.evaluator import Batch
 from kvnode.core.transactions.locking import IntentWrites, is_committed, reply_of
+from kvnode.core.transactions.oneround import Decision, Stages, decide
 from kvnode.core.transactions.paged.collector import PageCollector
 from kvnode.core.transactions.paged.pagedreads import PagedReads
 from kvnode.core.transactions.paged.wholevalues import WholeValues
@@ -41,7 +42,14 @@ from kvnode.protocol.notifications import size_of, total_size_problem
 from kvnode.protocol.redis.databases import TABLES_HEADER
 from kvnode.protocol.redis.kinds import PAGED_KINDS
 from kvnode.protocol.requests import EVENTUAL_KEY
-from kvnode.protocol.transactions import RELEASE, SCRIPT, KeyStep, Transact, transaction_problem
+from kvnode.protocol.transactions import (
+    RELEASE,
+    RESOLVE,
+    SCRIPT,
+    KeyStep,
+    Transact,
+    transaction_problem,
+)
 from kvnode.protocol.types import DEFAULT, STRONG, Address, Intent, Millis, Record
 
 _ARRAY_OF_ONE, _NULL = pack_reply((None,))[:1], pack_reply(None)
@@ -68,6 +76,7 @@ class Transactions:
         settled: Callable[[bytes], None],
         read_list: Callable[[list[bytes], Callable[[list[bytes] | None], object]], bool],
         publisher: Publishes,
+        stage: Callable[[], Stages],
     ) -> None:
         """`settled` is told when `settle` has done what it can.
         `read_list` begins to read keys at one moment, if it can (`requests/glances.py`).
@@ -80,7 +89,7 @@ class Transactions:
         self._rids = self.tasks.rids
         self._settling: set[bytes] = set()
         """Keys whose intents are being settled. Invariant: a task runs for each."""
-        self.queue = CommitQueue(local, tasks, read_list, publisher)
+        self.queue = CommitQueue(local, tasks, read_list, publisher, stage)
         self._finishing = self.queue.finishing
         self.scripts = Scripts(local, tasks)
         self._paged_reads = PagedReads(local, tasks.rids, self.queue.evaluator)
@@ -345,7 +354,21 @@ class Transactions:
         if key not in self._settling:
             self._settling.add(key)
             self._local.counters["intents_settled"] += 1
-            self.tasks.start(self._settle(key, Intent(intent.id, intent.began, intent.first)))
+            named = Intent(intent.id, intent.began, intent.first, staged=intent.staged)
+            self.tasks.start((self._settle_staged if intent.staged else self._settle)(key, named))
+
+    def _settle_staged(self, key: bytes, intent: Intent) -> Steps[None]:
+        writes = IntentWrites(self._local, self._rids, intent)
+        found = yield from decide(writes)
+        if isinstance(found, Decision):
+            if key != intent.first and (found.ending == RESOLVE or intent.id in self._finishing):
+                yield [writes.put(key, found.ending)]
+            elif found.ending != RESOLVE:
+                self._finishing.add(intent.id)
+                yield from writes.release(found.others, found.ending)
+                self._finishing.discard(intent.id)
+        self._settling.remove(key)
+        self._settled(key)
 
     def _settle(self, key: bytes, intent: Intent) -> Steps[None]:
         writes = IntentWrites(self._local, self._rids, intent)

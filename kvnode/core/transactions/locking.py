@@ -65,7 +65,7 @@ class IntentWrites:
         self._rids = rids
         self.intent = intent
         self._packed = _pack(intent)
-        self.after: Time = 0
+        self.after: Time = intent.staged.time if intent.staged else 0
         """The ballots of further writes are to be later than this."""
 
     def put(self, key: bytes, function: bytes, *args: bytes, ms: int = 0) -> Put:
@@ -92,18 +92,18 @@ class IntentWrites:
         for window in windows(self._local, [*keys]):
             yield [self.put(key, ABORT) for key in window]
 
-    def release(self, others: Iterable[bytes]) -> Steps[None]:
-        """Free all keys of a committed transaction. What fails is left to whoever meets it."""
-        if (yield from self._release_all(list(others))):
-            yield from self._release_all([self.intent.first])
+    def release(self, others: Iterable[bytes], ending: bytes = RELEASE) -> Steps[None]:
+        """Free all keys of a decided transaction. What fails is left to whoever meets it."""
+        if (yield from self._release_all(list(others), ending)):
+            yield from self._release_all([self.intent.first], ending)
 
-    def _release_all(self, keys: list[bytes]) -> Steps[bool]:
+    def _release_all(self, keys: list[bytes], ending: bytes) -> Steps[bool]:
         """Ends with whether all are free. Those that a long turn of this node has failed are tried again."""
         for _ in range(config.RELEASE_TRIES):
             began = self._local.now
             answers: list[Outcome] = []
             for window in windows(self._local, keys):
-                answers += yield [self.put(key, RELEASE) for key in window]
+                answers += yield [self.put(key, ending) for key in window]
             keys = [
                 key
                 for key, answer in zip(keys, answers, strict=True)

@@ -12,7 +12,7 @@ See docs/internals/commit-queue.md "Batches".
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import count
 
 from msgspec import Struct
@@ -28,6 +28,7 @@ from kvnode.core.transactions.commit import BatchCommit, ReadList
 from kvnode.core.transactions.evaluator import Evaluator
 from kvnode.core.transactions.forwarding import Forwarding
 from kvnode.core.transactions.locking import ABORTED, is_committed
+from kvnode.core.transactions.oneround import Stages
 from kvnode.core.transactions.pending import HANDED_BACK, Pending
 from kvnode.protocol.messages import Error, Failed
 from kvnode.protocol.transactions import CONTENDED
@@ -52,11 +53,17 @@ class CommitQueue:
     """The batches of one node, and the transactions that wait for them."""
 
     def __init__(
-        self, local: Local, tasks: Tasks, read_list: ReadList, publisher: Publishes
+        self,
+        local: Local,
+        tasks: Tasks,
+        read_list: ReadList,
+        publisher: Publishes,
+        stage: Callable[[], Stages],
     ) -> None:
         self.local = local
         self.tasks = tasks
         self.read_list = read_list
+        self.stage = stage
         self._publisher = publisher
         self.evaluator = Evaluator(local, tasks.rids, publisher)
         self.forwarding = Forwarding(local, tasks, self.add)

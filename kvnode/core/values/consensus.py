@@ -24,6 +24,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.values.store import HOLE, Unreadable, is_hole
+from kvnode.core.values.witnesses import merged
 from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, Version, WallMillis, decode_record
 
 Phase = Literal["read", "prepare", "accept"]
@@ -105,6 +106,12 @@ def pack_register(
     if version.intent is not None:
         kind |= LOCKED
     return _HEAD.pack(kind, accepted, promised, entry, live, expiry) + value
+
+
+def under_ballot(kept: bytes, ballot: PackedBallot, entry: bytes) -> bytes:
+    """An encoded register that has accepted the same value under a ballot above its promise."""
+    rest = kept[PROMISED.stop + len(NO_ENTRY) :]
+    return b"".join((bytes([kept[0] & ~AHEAD]), ballot, ballot, entry, rest))
 
 
 def encode_register(register: Register) -> bytes:
@@ -198,6 +205,7 @@ def adopt(mine: Register, accepted: Ballot, value: bytes) -> Register:
 
     A node that lost its registers gets them back this way.
     """
+    accepted = merged(accepted, mine.accepted)
     if accepted <= mine.accepted:
         return mine
     return Register(max(mine.promised, accepted), accepted, value)

@@ -1,0 +1,90 @@
+"""Staged intents: what becomes of one register of a commit in one round.
+
+Promises: whoever releases an intent makes the same version of it. Never: looks at another key, or at a
+clock. See docs/internals/one-round-commit.md.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from kvnode.core.registers import writeids
+from kvnode.core.values.consensus import (
+    ACCEPTED,
+    HEAD_BYTES,
+    LOCKED,
+    PackedBallot,
+    pack_ballot,
+    pack_register,
+    under_ballot,
+    unpack_ballot,
+)
+from kvnode.core.values.hashtree import entry_of
+from kvnode.core.values.marks import mark_of
+from kvnode.core.values.witnesses import RELEASED, is_confirmed, same_proposal
+from kvnode.protocol.transactions import (
+    FORGOTTEN,
+    IS_ABORTED,
+    IS_COMMITTED,
+    NEVER_COMMITTED,
+    WAS_COMMITTED,
+)
+from kvnode.protocol.types import Ballot, Version, decode_stored_record, encode_record, time_to_wall
+
+
+def released(key: bytes, version: Version) -> Version:
+    """What a commit makes of a version with a staged intent."""
+    intent, writes = version.intent, version.writes
+    if intent is None or intent.staged is None:
+        raise ValueError(f"{key!r} is to be released, and has no staged intent")
+    ballot = intent.staged
+    if key == intent.first:
+        entry = writeids.of_ballot(ballot)
+        writes = writeids.with_entry(writeids.listed((version,)), entry, time_to_wall(ballot.time))
+    elif version.past:
+        writes = writeids.listed((version,))
+    if intent.write is None:
+        return replace(version, writes=writes, intent=None)
+    value, expires_at, meta = intent.write
+    return Version(ballot.by, ballot.time, {}, value, expires_at, 0, 0, meta, writes)
+
+
+def as_found(key: bytes, version: Version, accepted: Ballot) -> Version:
+    """What a round carries on of a version with an intent: its own ballot will hide the witnesses."""
+    intent = version.intent
+    if intent is None or intent.confirmed or not is_confirmed(intent, accepted):
+        return version
+    if key != intent.first:
+        return replace(version, intent=replace(intent, confirmed=True))
+    record = replace(intent, write=None, committed=True, confirmed=True)
+    return replace(released(key, version), intent=record)
+
+
+def decision(first: Version, staged: Ballot) -> tuple[int | bytes, ...]:
+    """The reply of `DECIDE`, if a later round has this version of the first key chosen."""
+    if first.intent is not None and first.intent.staged == staged:
+        return IS_COMMITTED if first.intent.committed else IS_ABORTED, *first.intent.others
+    writes = writeids.listed((first,))
+    if writeids.has(writes, writeids.of_ballot(staged)):
+        return (WAS_COMMITTED,)
+    return (FORGOTTEN if staged.time <= writeids.watermark(writes) else NEVER_COMMITTED,)
+
+
+def register_of(key: bytes, version: Version, ballot: PackedBallot) -> bytes:
+    """The register that has accepted a version under this ballot."""
+    entry = entry_of(key, mark_of(ballot))
+    return pack_register(ballot, ballot, version, encode_record((version,)), entry)
+
+
+def advanced(key: bytes, staged: bytes, ballot: Ballot) -> bytes:
+    """A staged register under another ballot of its transaction."""
+    packed = pack_ballot(ballot)
+    if ballot.by & RELEASED != RELEASED:
+        return under_ballot(staged, packed, entry_of(key, mark_of(packed)))
+    return register_of(key, released(key, decode_stored_record(staged[HEAD_BYTES:])[0]), packed)
+
+
+def is_staged_under(kept: bytes, ballot: Ballot) -> bool:
+    """Whether a register has a staged intent that can advance to this ballot."""
+    accepted = unpack_ballot(kept[ACCEPTED])
+    return bool(kept[0] & LOCKED) and accepted <= ballot and same_proposal(accepted, ballot)
