@@ -31,6 +31,7 @@ ENTRIES = {
     "celery": Entry("bench.celery_jobs", "requests", "Celery compared with Redis", make="bench-celery"),
     "applications": Entry("bench.applications", "requests", "Queues, scripts and transactions",
                           make="bench-applications FOR=CHECKOUT"),
+    "trips": Entry("bench.trips", "requests", "Round trips of transactions"),
     "steady": Entry("bench.steady", "requests", "Latency under a steady load"),
     "overhead": Entry("bench.overhead", "requests", "Cost of encryption and metrics"),
 

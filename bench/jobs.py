@@ -1,4 +1,4 @@
-"""Work in the shape of applications, for `applications.py`.
+"""Work in the shape of applications, for `applications.py` and `trips.py`.
 
 A job is a generator: it yields the commands that a client sends at once, and is sent their replies.
 Each workload checks its replies, and in the end what the server holds.
@@ -6,9 +6,10 @@ Each workload checks its replies, and in the end what the server holds.
 
 from __future__ import annotations
 
-from collections.abc import Generator
-from typing import Any
+from collections.abc import Callable, Generator
+from typing import Any, TypeVar
 
+T = TypeVar("T")
 Command = tuple[str | bytes | int, ...]
 Job = Generator[list[Command], list[Any], None]
 
@@ -20,6 +21,16 @@ redis.call('set', ARGV[1] .. id .. ':lock', 1, 'px', 30000)
 redis.call('hincrby', ARGV[1] .. id, 'tries', 1) return id"""
 FINISH = """local job = ARGV[1] .. ARGV[2] redis.call('srem', KEYS[7], ARGV[2]) redis.call('incr', KEYS[8])
 return redis.call('lrem', KEYS[3], -1, ARGV[2]) + redis.call('del', job, job .. ':lock')"""
+
+
+def run(job: Generator[list[Command], Any, T], ask: Callable[[list[Command]], list[Any]]) -> T:
+    """Carry out a job by a function that returns the replies to commands."""
+    try:
+        commands = next(job)
+        while True:
+            commands = job.send(ask(commands))
+    except StopIteration as end:
+        return end.value  # type: ignore[no-any-return]
 
 
 class Work:
@@ -101,6 +112,24 @@ class Leaderboard(Work):
         """All points."""
         (found,) = yield [("ZRANGE", self.prefix, 0, -1, "WITHSCORES")]
         return sum(map(int, found[1::2]))
+
+
+class LargeHash(Work):
+    """A hash of 5,000 fields."""
+
+    def prepare(self) -> Job:
+        """All of them."""
+        yield [("HSET", self.prefix, *(word for n in range(5_000) for word in (f"field:{n}", "0")))]
+
+    def job(self, number: int) -> Job:
+        """Add a field, and change a hundred in a pipeline."""
+        yield [("HSET", self.prefix, number, 0)]
+        yield [("HSET", self.prefix, f"field:{n * 50}", number + 1) for n in range(100)]
+
+    def count(self) -> Generator[list[Command], list[Any], int]:
+        """The added fields."""
+        (fields,) = yield [("HLEN", self.prefix)]
+        return int(fields) - 5_000
 
 
 class BulkWrites(Work):

@@ -11,12 +11,15 @@ from __future__ import annotations
 import json
 import select
 import tempfile
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
 from statistics import mode
 from typing import Any
+
+import hiredis
 
 from bench.counted import Operation, gets, increments, sets
 from bench.lockstep import LockstepCluster, LockstepNode, VirtualClock
@@ -62,6 +65,8 @@ class Timeline:
         for node, disk in self._disks.items():
             node.loop._engine = disk
             node.transport.carry = partial(self._after, HOP_NS)
+        self.turns: list[float] = []
+        """The CPU seconds of each turn."""
         self._client = next(iter(self._disks)).connect()
 
     def _after(self, ns: int, event: Callable[[], object]) -> None:
@@ -71,7 +76,9 @@ class Timeline:
         for node, disk in self._disks.items():
             ready = True
             while ready:
+                began = time.thread_time()
                 node.loop.turn()
+                self.turns.append(time.thread_time() - began)
                 node.wait_for_engine()
                 if disk.started == disk.returned < node.engine._last_turn:
                     disk.started = node.engine._last_turn
@@ -84,11 +91,33 @@ class Timeline:
             event()
         self._run_turns()
 
-    def measure(self, operation: Operation, pause_ms: int) -> tuple[int, int]:
-        """The hops and syncs of a request that comes after a pause."""
-        until = self._clock.ns + pause_ms * 1_000_000
+    def pause(self, ms: int) -> None:
+        """Let this time pass, and all that is under way end."""
+        until = self._clock.ns + ms * 1_000_000
         while self._events or self._clock.ns < until:
             self._advance()
+
+    def ask(self, commands: Sequence[tuple[Any, ...]]) -> tuple[list[Any], int, int]:
+        """The replies to commands that are sent together, and their hops and syncs."""
+        began, parser, replies = self._clock.ns, hiredis.Reader(), list[Any]()
+        data = b"".join(map(hiredis.pack_command, commands))
+        while data or any(select.select(node._doors, (), (), 0)[0] for node in self._disks):
+            data = data[self._client.send(data[: 1 << 15]) :]
+            self._run_turns()
+        while len(replies) < len(commands):
+            if (reply := parser.gets()) is not False:
+                assert not isinstance(reply, Exception), reply
+                replies.append(reply)
+            elif select.select([self._client], (), (), 0)[0]:
+                parser.feed(self._client.recv(1 << 16))
+            else:
+                self._advance()
+        steps, syncs = divmod(self._clock.ns - began, HOP_NS)
+        return replies, steps - syncs, syncs
+
+    def measure(self, operation: Operation, pause_ms: int) -> tuple[int, int]:
+        """The hops and syncs of a request that comes after a pause."""
+        self.pause(pause_ms)
         began = self._clock.ns
         for data, lines in operation:
             self._client.send(data)

@@ -96,6 +96,8 @@ def register_read(told: m.Explained) -> Iterator[str]:
     have = ", ".join(map(show, alike[newest]))
     if answering < need:
         yield f"  Unavailable: {answering} of the owners answer"
+    elif (intent := values[newest].intent) and intent.staged and not intent.committed:
+        yield f"  {_value(values[newest])}   unless the transaction commits that is staged on it"
     elif len(alike[newest]) >= need:
         yield f"  {_value(values[newest])}   accepted by {have}"
     else:

@@ -112,6 +112,8 @@ STAGING_PROTOCOL = 6
 class StageRegisters(ProposeRegisters, frozen=True, tag=145):
     """A `ProposeRegisters` that is accepted for all keys or none. Since protocol 6."""
 
+    rules = Rules(Role.NODE, EpochRule.EACH_KEY)
+
 
 class AdvanceRegisters(Wire, frozen=True, tag=146):
     """Asks to accept staged registers under a later ballot of their transaction. Since protocol 6."""

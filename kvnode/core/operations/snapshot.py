@@ -23,7 +23,7 @@ from kvnode import config
 from kvnode.core.operations.frozen import FrozenView
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Turn
-from kvnode.core.values.consensus import HEAD_BYTES, decode_register
+from kvnode.core.values.consensus import HEAD_BYTES, LOCKED, decode_register
 from kvnode.core.values.scratch import ScratchFailed
 from kvnode.core.values.store import Hint, Unreadable
 from kvnode.protocol.annotations import Annotations
@@ -41,7 +41,7 @@ from kvnode.protocol.backup.snapshots import (
 from kvnode.protocol.messages import Done, Error, Failed
 from kvnode.protocol.redis.databases import PAGES_HEADER
 from kvnode.protocol.redis.pages import has_groups, has_head
-from kvnode.protocol.types import ClientId, Millis, WallMillis
+from kvnode.protocol.types import ClientId, Millis, WallMillis, decode_stored_record
 
 HintCopies = Callable[[], list[dict[bytes, Hint]]]
 """Copies of the hints that are kept now, one dict for each owner."""
@@ -71,6 +71,7 @@ class Snapshot(Struct):
     names_damaged: bool = False
     knows_pages: bool = False
     knows_groups: bool = False
+    knows_staged: bool = False
     hints: list[dict[bytes, Hint]] = []
     view: FrozenView | None = None
     """Made when it is first needed: after the writes of its turn, and before any later ones."""
@@ -116,6 +117,7 @@ class OpenSnapshots:
                 annotations=self._annotations(),
                 knows_pages=ask.knows_pages,
                 knows_groups=ask.knows_groups,
+                knows_staged=ask.knows_staged,
             )
             self.open[ask.snapshot] = snapshot
         lost_here = tuple(sorted(snapshot.lost))
@@ -128,6 +130,10 @@ class OpenSnapshots:
             annotations=snapshot.annotations,
             last_backup_ms=self.last_backup,
         )
+        if not ask.knows_staged:
+            standing.no_staging_until = local.now + config.BALLOT_LIFE_MS
+            if local.now < standing.staged_until:  # kvctl tries again, as after a fence that lapsed
+                self._drop(ask.snapshot, "an older kvctl has to wait for transactions to end")
         return local.outbox.send(client, opened)
 
     def _annotations(self) -> Annotations:
@@ -225,6 +231,8 @@ class OpenSnapshots:
             has_groups(row[HEAD_BYTES:]) for row in registers.values()
         ):
             raise OlderReader("it has consumer groups: upgrade kvctl to 0.6.0 or later")
+        if not self.open[ask.snapshot].knows_staged and any(map(_is_staged, registers.values())):
+            raise OlderReader("a transaction is unfinished: try again, or upgrade kvctl to 0.6.0")
         if view.selected is None:
             registers = {
                 k: msgspec.msgpack.encode(decode_register(r)) for k, r in registers.items()
@@ -294,3 +302,10 @@ class OpenSnapshots:
     def _refuse(self, client: ClientId, rid: int, why: str) -> None:
         local = self._local
         local.outbox.send(client, Failed(rid, local.routes.epoch, Error.REFUSED, why))
+
+
+def _is_staged(register: bytes) -> bool:
+    if not register[0] & LOCKED:
+        return False
+    intent = decode_stored_record(register[HEAD_BYTES:])[0].intent
+    return intent is not None and intent.staged is not None

@@ -21,7 +21,14 @@ from kvnode.core.values.consensus import (
 )
 from kvnode.core.values.hashtree import entry_of
 from kvnode.core.values.marks import mark_of
-from kvnode.core.values.witnesses import RELEASED, is_confirmed, same_proposal
+from kvnode.core.values.witnesses import (
+    CONFIRMED,
+    RELEASED,
+    WITNESSES,
+    is_confirmed,
+    same_proposal,
+    with_bits,
+)
 from kvnode.protocol.transactions import (
     FORGOTTEN,
     IS_ABORTED,
@@ -29,7 +36,14 @@ from kvnode.protocol.transactions import (
     NEVER_COMMITTED,
     WAS_COMMITTED,
 )
-from kvnode.protocol.types import Ballot, Version, decode_stored_record, encode_record, time_to_wall
+from kvnode.protocol.types import (
+    Ballot,
+    Version,
+    decode_record,
+    decode_stored_record,
+    encode_record,
+    time_to_wall,
+)
 
 
 def released(key: bytes, version: Version) -> Version:
@@ -88,3 +102,11 @@ def is_staged_under(kept: bytes, ballot: Ballot) -> bool:
     """Whether a register has a staged intent that can advance to this ballot."""
     accepted = unpack_ballot(kept[ACCEPTED])
     return bool(kept[0] & LOCKED) and accepted <= ballot and same_proposal(accepted, ballot)
+
+
+def ballots_of_copies(accepted: Ballot, record: bytes) -> list[Ballot]:
+    """The ballots under which other owners may have accepted the same proposal."""
+    intent = decode_record(record)[0].intent if record else None
+    if intent is None or intent.staged is None or not same_proposal(accepted, intent.staged):
+        return [accepted]
+    return [with_bits(accepted, bits) for bits in (*WITNESSES, CONFIRMED)]

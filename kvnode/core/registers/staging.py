@@ -290,6 +290,7 @@ class StagedCommit:
         local.promises.remember(dict(zip(keys, self._registers, strict=True)), self.ballot)
         self._epochs = local.routes.epochs_of(keys)
         self._deadline = min(deadline, local.now + config.FRONT_TIMEOUT_MS)
+        local.standing.staged_until = local.now + config.FENCE_MS / 2
         others = tuple(keys[1:])
         for place, key in enumerate(keys):
             write = None if (content := wanted[key]) is None else stored(content)

@@ -27,10 +27,12 @@ class Standing:
         "known",
         "lost_at",
         "maybe_flipped",
+        "no_staging_until",
         "recovering",
         "refilling",
         "refusal",
         "restoring",
+        "staged_until",
         "starting",
         "telling",
         "unheard",
@@ -68,6 +70,10 @@ class Standing:
         """Whether a backup is being restored. Then `refusal` says so, too."""
         self.starting = False
         """Whether it has restarted, and not met a majority of the owners yet (`core/admission/starting.py`)."""
+        self.staged_until = 0.0
+        """Until when peers may well store intents that this node has staged."""
+        self.no_staging_until = 0.0
+        """Until when it stages none, because an older kvctl is taking a backup."""
         self.refusal = ""
         """Why this node coordinates no requests now; empty in good times."""
         self._reasons: dict[str, str] = {}

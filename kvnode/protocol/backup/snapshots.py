@@ -41,6 +41,8 @@ class OpenSnapshot(Wire, frozen=True, tag=110):
     """Whether the reader marks a file that has large collections. If not, it is refused at the first."""
     knows_groups: bool = False
     """Whether it can read consumer groups. If not, it is refused at the first."""
+    knows_staged: bool = False
+    """Whether it can decide staged intents. If not, the node stages none for a while, and refuses at one."""
 
 
 class SnapshotOpened(Wire, frozen=True, tag=111):

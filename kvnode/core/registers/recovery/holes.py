@@ -20,6 +20,7 @@ from functools import partial
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.core.registers.staged import ballots_of_copies
 from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.floors import floor_of
 from kvnode.core.state.local import Local
@@ -175,8 +176,13 @@ class Holes:
             return False
         promised = local.promises.above_all(max(local.wall, local.steady, local.cluster_wall))
         promised = max(promised, *(reply.promised for reply in replies))
-        for reply in replies:
-            register = encode_register(Register(promised, reply.accepted, reply.record))
+        copies = [
+            (b, each.record)
+            for each in replies
+            for b in ballots_of_copies(each.accepted, each.record)
+        ]
+        for accepted, record in copies:
+            register = encode_register(Register(max(promised, accepted), accepted, record))
             if local.damage.proves(key, weigh(register).mark, register=True):
                 self._outbox.keep_register(key, register)
                 local.counters["registers_relearned"] += 1

@@ -1,0 +1,98 @@
+"""Round trips and commits of the requests that applications send, and the longest turn of a large one.
+
+python -m bench trips
+"""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from statistics import mean, mode
+from typing import Any
+
+from bench import jobs
+from bench.counted import logged
+from bench.lockstep import LockstepCluster, VirtualClock
+from bench.page import publish, table
+from bench.series import Timeline
+from kvnode.shell.serve import tune_interpreter
+
+JOBS = 20
+ELEMENTS = 1_000_000
+METHOD = f"""\
+One client sends {JOBS} jobs of `bench/jobs.py` back to back to three real nodes, which run on a virtual clock.
+Trips and syncs are those that a request most often waits for, one after the other.
+Commits are the mean of all nodes together."""
+ROWS: dict[type[jobs.Work], tuple[str, ...]] = {
+    jobs.PlainCommands: ("INCR", "GET"),
+    jobs.TwoMultis: ("BRPOP of a long list", "MULTI: ZADD, HSET", "MULTI: ZREM, HDEL"),
+    jobs.ScriptedQueue: ("script: add a job", "script: take it", "script: finish it"),
+    jobs.SharedMultis: ("MULTI of five keys",),
+    jobs.Leaderboard: ("ZINCRBY, large sorted set", "ZREVRANK"),
+    jobs.LargeHash: ("HSET, large hash", "pipeline of 100 such"),
+    jobs.BulkWrites: ("MSET of 50", "pipeline of 50 SETs"),
+}
+"""Workload -> the requests of each of its jobs."""
+
+
+@contextmanager
+def three_nodes(clock: VirtualClock) -> Iterator[tuple[LockstepCluster, Timeline]]:
+    """A new cluster."""
+    with (
+        tempfile.TemporaryDirectory() as home,
+        closing(LockstepCluster(clock, Path(home), 3)) as cluster,
+    ):
+        yield cluster, Timeline(clock, cluster)
+
+
+def rows_of(work: jobs.Work, cluster: LockstepCluster, timeline: Timeline) -> Iterator[list[str]]:
+    """A row for each request of a job."""
+    names, counts = ROWS[type(work)], []
+
+    def counted(commands: list[jobs.Command]) -> list[Any]:
+        before = logged(cluster)[1]
+        replies, hops, syncs = timeline.ask(commands)
+        counts.append((hops / 2, syncs, logged(cluster)[1] - before))
+        return replies
+
+    jobs.run(work.prepare(), counted)
+    jobs.run(work.job(JOBS), counted)
+    counts.clear()
+    for number in range(JOBS):
+        jobs.run(work.job(number), counted)
+    for place, name in enumerate(names):
+        trips, syncs, commits = zip(*counts[place :: len(names)], strict=True)
+        yield [name, f"{mode(trips):g}", str(mode(syncs)), f"{mean(commits):.1f}"]
+    assert jobs.run(work.count(), counted) == JOBS + 1, "a job was lost or doubled"
+
+
+def longest_turn(timeline: Timeline) -> str:
+    """Remove every tenth element of a long list, and time the turns of all nodes."""
+    elements = [b"job%d" % (number % 10) for number in range(10_000)]
+    for _ in range(ELEMENTS // len(elements)):
+        timeline.ask([("RPUSH", "long", *elements)])
+    timeline.pause(100)
+    timeline.turns.clear()
+    assert timeline.ask([("LREM", "long", 0, "job7")])[0] == [ELEMENTS // 10]
+    timeline.pause(1)
+    longest, total = max(timeline.turns), sum(timeline.turns)
+    return (
+        f"`LREM` of every tenth of {ELEMENTS:,} elements takes {total:.2f} s of CPU time on all nodes. "
+        f"The longest turn has {100 * longest / total:.1f} % of that."
+    )
+
+
+def main() -> None:
+    """Measure, and publish the result."""
+    tune_interpreter()
+    with three_nodes(VirtualClock()) as (cluster, timeline):
+        works = [work(f"{number}:") for number, work in enumerate(ROWS)]
+        rows = [row for work in works for row in rows_of(work, cluster, timeline)]
+        large = longest_turn(timeline)
+    publish("trips", METHOD, table(("request", "trips", "syncs", "commits"), rows), large)
+
+
+if __name__ == "__main__":
+    main()
