@@ -202,3 +202,9 @@ def pytest_sessionfinish() -> None:
     # worker that needs over 5 s to exit. So collect now, and leave them nothing to look at.
     gc.collect()
     gc.freeze()
+
+
+@pytest.fixture
+def locks_only(monkeypatch):
+    """Simulated transactions take locks, as where their keys have different owners."""
+    monkeypatch.setattr("kvnode.config.STAGING_KEYS_MAX", 0)

@@ -140,7 +140,13 @@ class ClusterSnapshot:
         even_lost = tuple(sorted(self._even_lost))
         outcomes = members.ask(
             lambda rid, _: OpenSnapshot(
-                rid, number, fence_ms, even_lost, knows_pages=True, knows_groups=True, knows_staged=True
+                rid,
+                number,
+                fence_ms,
+                even_lost,
+                knows_pages=True,
+                knows_groups=True,
+                knows_staged=True,
             ),
             up,
             fence_ms / 2000,

@@ -94,6 +94,9 @@ INTENT_WAIT_MS_MIN, INTENT_WAIT_MS_MAX = 40, 1_200
 """The bounds of that wait, whatever clocks say. An older transaction that holds keys itself waits for
 the shorter time only."""
 
+INTENT_RENEW_MS, RENEWED_KEYS_MIN = 200, 128
+"""How often a transaction with so many keys and pages tells in its first key that it is still under way."""
+
 STAGED_WAIT_MS = 50
 """The same wait for a staged intent. To settle it early aborts nothing that all owners have."""
 
@@ -136,6 +139,9 @@ LARGE_PLAN_KEYS = 32
 """An evaluation with more keys and pages may have taken long. Its requests leave in the next turn, which
 knows the time."""
 
+GUESSES_MAX, GUESS_BYTES_MAX, GUESS_MS = 512, 32 * 1024, 1_000
+"""How many values of other nodes' keys a node keeps from its transactions, how large, and for how long."""
+
 CONTENDED_KEYS_MAX = 4_096
 """Keys whose transactions a node forwards. For further ones it contends."""
 
@@ -145,6 +151,12 @@ FORWARDED_MS_MAX = 4_000
 LEADER_SILENT_MS, RECOVERY_MS = 500, 1_000
 """How long a leader may say nothing of one before it is taken back; and how long after its
 deadline that is given up."""
+
+OWNER_SILENT_MS = 50
+"""The same silence of an owner that was sent a transaction only to save rounds."""
+
+BUNDLE_WEIGHT_MAX = 256
+"""So many plain commands on one key are queued as one transaction."""
 
 FORWARDED_REPLY_MS, FORWARDED_REPLY_BYTES_MAX = 10_000, 64 * 1024
 """How long the reply of a forwarded transaction is kept, and its size. A larger one is handed back."""

@@ -216,9 +216,9 @@ class Node:
             unsettled=self.membership.unsettled,
             left_over=self.membership.left_over,
             oldest_hint=self.membership.oldest_hint_anywhere,
-            settle=lambda key, intent: self._reception.transactions.settle(key, intent),
+            settle=lambda *locked: self._reception.transactions.settle(*locked),
             to_eventual=lambda *request: self._reception.keyspace.to_eventual(*request),
-            forward=self._forwarder.on_request,
+            forward=lambda *write: self._reception.hand_over(*write),
         )
         self._proposer = self._registering.proposer
         self._reception: Reception = Reception(

@@ -13,7 +13,7 @@ Promises: a request goes to exactly one mechanism, which answers it. Never: answ
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence, Sized
+from collections.abc import Callable, Collection, Sequence, Sized
 from functools import partial
 from typing import Any
 
@@ -32,6 +32,7 @@ from kvnode.core.transactions.coordinator import Transactions
 from kvnode.protocol.messages import Failed, Get, Got, Put, Stale, Transact, Written
 from kvnode.protocol.redis.databases import TABLES_HEADER
 from kvnode.protocol.ring import hash_slot
+from kvnode.protocol.transactions import FORWARDING_PROTOCOL
 from kvnode.protocol.types import EVENTUAL, STRONG, Address, NodeId
 
 
@@ -145,12 +146,29 @@ class Reception:
         peers = routes.asked[partition]
         if peers is None and self._remote.proposes(ask, partition):
             self._intake.on_request(sender, ask, partition)
+        elif peers is None and may_queue and (owners := self._remote.quick_owners(ask.key)):
+            self.hand_over(sender, ask, owners)
         elif peers is None:
             self._forward(sender, ask)
         elif ask.mode == STRONG:
             self._intake.on_request(sender, ask, partition)
         elif ask.force or not (self._outbox.any_registers and self.keyspace.takes(sender, ask)):
             self._writer.on_put(sender, ask, peers)
+
+    def hand_over(self, sender: Address, put: Get | Put, owners: Collection[NodeId]) -> None:
+        """Send on the write of a key that other nodes own, and write too. Only the commit queue does that
+        with a receipt, so that no death of another node leaves the client in doubt.
+        """
+        local, transactions = self._local, self.transactions
+        contended = self._remote.quick_owners(put.key) or put.key in self._contended
+        queues = (
+            contended and local.protocol >= FORWARDING_PROTOCOL and not local.caches.has(put.key)
+        )
+        if queues and type(put) is Put and transactions.may_join(sender, put):
+            local.contention.mark(put.key, local.now)
+            if transactions.joins(sender, put, self._put_alone):
+                return
+        self._forwarder.on_request(sender, put, owners)
 
     def _put_alone(self, sender: Address, put: Put) -> None:
         self.on_put(sender, put, may_queue=False)

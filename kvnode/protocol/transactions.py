@@ -28,10 +28,15 @@ DECIDE, RESOLVE = b"tx:decide", b"tx:resolve"
 """Two more for staged intents: the first asks the first key, and the second ends an intent without it."""
 IS_COMMITTED, IS_ABORTED, WAS_COMMITTED, NEVER_COMMITTED, FORGOTTEN = range(5)
 """How the reply of `DECIDE` begins. With the first two the intent is there, and the other keys follow."""
-ENDINGS = frozenset((COMMIT, ABORT, RELEASE, DECIDE, RESOLVE))
+RENEW, UNLESS_RENEWED = b"tx:renew", b"unless renewed"
+"""Gives the intent of a first key more time; and the argument of an `ABORT` that spares it then."""
+ENDINGS = frozenset((COMMIT, ABORT, RELEASE, DECIDE, RESOLVE, RENEW))
+"""The writes that wait for no intent."""
 INTENT_WRITES = ENDINGS | {HOLD}
 NO_INTENT, DONE = 0, 1
 """Replies of the three endings. A committed intent answers with its other keys instead."""
+URGENT = 1
+"""The rank of a write that goes before all others."""
 SWAP = b"kv:swap"
 """Writes what scripts have made of one key, if that still holds what they were given."""
 CLIENT_READS = frozenset((b"GET", b"kv:version", b"kv:read", b"kv:part", b"kv:window"))

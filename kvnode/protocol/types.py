@@ -97,6 +97,8 @@ class Intent(Struct, frozen=True, array_like=True, gc=False):
     """The ballot of a commit in one round, without witnesses; None for a lock."""
     confirmed: bool = False
     """Whether a round has found two witnesses of a staged intent."""
+    renewed: bool = False
+    """Whether the coordinator of a large transaction has moved `until`."""
 
 
 class Version(Struct, frozen=True, array_like=True, gc=False):

@@ -91,6 +91,8 @@ class ScriptResult(Struct, array_like=True, gc=False):
     paged: bool = False
     """Whether it has met a large collection, or made one."""
     pages_read: int = 0
+    unused_keys: tuple[bytes, ...] = ()
+    """Keys of the job that no script or command has looked at."""
 
 
 _encode = msgspec.msgpack.Encoder().encode

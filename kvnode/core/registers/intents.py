@@ -45,7 +45,9 @@ from kvnode.protocol.transactions import (
     INTENT_WRITES,
     NO_INTENT,
     RELEASE,
+    RENEW,
     RESOLVE,
+    UNLESS_RENEWED,
 )
 from kvnode.protocol.types import Ballot, Intent, Record, Version, WallMillis
 
@@ -102,6 +104,10 @@ def intent_effect(
         new = _released(old, held, ballot)
     elif held.committed:
         reply = held.others
+    elif ask.function == RENEW:
+        new = replace(old, intent=replace(held, until=wall + config.INTENT_WAIT_MS, renewed=True))
+    elif UNLESS_RENEWED in ask.args and _is_renewed(held, wall):
+        reply = None
     elif ask.function == ABORT:
         new = replace(old, intent=None)
     else:
@@ -114,6 +120,10 @@ def intent_effect(
             record = replace(own, until=wall + own.until, write=None, committed=True)
             new, reply = replace(_applied(old, write, ballot), intent=record), DONE
     return new, (pack_reply(reply),)
+
+
+def _is_renewed(intent: Intent, wall: WallMillis) -> bool:
+    return intent.renewed and 0 < intent.until - wall <= config.INTENT_WAIT_MS_MAX
 
 
 def _hold(

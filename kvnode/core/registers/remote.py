@@ -14,7 +14,7 @@ from kvnode import config
 from kvnode.core.registers.round import Round, refuse
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Error, Get, Put
-from kvnode.protocol.transactions import KEY_LOCKED
+from kvnode.protocol.transactions import FORWARDING_PROTOCOL, INTENT_WRITES, KEY_LOCKED, SWAP
 from kvnode.protocol.types import STRONG, Address, Millis, NodeId
 
 Forward = Callable[[Address, Get | Put, Collection[NodeId]], None]
@@ -33,9 +33,15 @@ class RemoteWrites:
 
     def proposes(self, put: Put, partition: int) -> bool:
         """Whether this node proposes a write itself, although it is no owner."""
-        if put.mode != STRONG or put.author or put.forwarded or put.key in self._contended:
+        if put.mode != STRONG or put.author or put.forwarded:
             return False
         local = self._local
+        if put.key in self._contended:
+            # The other nodes are about to leave the key to the leader of its transactions.
+            of_queue = put.function == SWAP or put.function in INTENT_WRITES
+            led = local.protocol >= FORWARDING_PROTOCOL and put.key in local.contention.keys
+            if not (of_queue and led):
+                return False
         peers = local.peers
         # Only an owner knows whether a write needs more room, or exceeds the size limit.
         if put.value and len(put.key) + len(put.value) > local.settings.max_pair_bytes:

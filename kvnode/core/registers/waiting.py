@@ -15,10 +15,11 @@ from kvnode.core.registers.round import ITSELF, Round, refuse
 from kvnode.core.state.local import Local
 from kvnode.protocol.consensus import WantRegister
 from kvnode.protocol.messages import Error, Get, Put
-from kvnode.protocol.transactions import HOLD, INTENT_WRITES, KEY_LOCKED, SWAP
+from kvnode.protocol.transactions import HOLD, INTENT_WRITES, KEY_LOCKED, SWAP, URGENT
 from kvnode.protocol.types import Intent, Millis, NodeId, Time, WallMillis
 
-Settle = Callable[[bytes, Intent], None]
+Settle = Callable[[bytes, Intent, bool], None]
+"""Ends the transaction that has locked a key; if so told, also one that is making progress."""
 
 
 def rank_of(ask: Get | Put, wall: WallMillis) -> Time:
@@ -34,7 +35,7 @@ def rank_of(ask: Get | Put, wall: WallMillis) -> Time:
     intent = intent_of(ask) if ask.function in INTENT_WRITES else None
     if intent is None:
         return wall << 16
-    return intent.began if ask.function == HOLD else 1
+    return intent.began if ask.function == HOLD else URGENT
 
 
 class Waiters:
@@ -68,7 +69,7 @@ class Waiters:
             if one.client != ITSELF:
                 refuse(local, one.client, one.ask, Error.UNAVAILABLE, KEY_LOCKED, "kvctl status")
         for key, intent in self.impatient(local.now).items():
-            settle(key, intent)
+            settle(key, intent, any(_wounds(one, intent) for one in self._rounds.get(key, ())))
 
     def overdue(self, now: Millis) -> list[Round]:
         """Remove and return those that have waited until their deadline."""
@@ -102,11 +103,17 @@ def _patience(one: Round, intent: Intent, wall: WallMillis) -> Millis:
     """
     if intent.staged:  # no release follows once a round has carried it on
         return 0 if intent.confirmed else config.STAGED_WAIT_MS
-    own = intent_of(one.ask) if isinstance(one.ask, Put) else None
-    wounds = own and own.first != one.ask.key and own.began <= intent.began
-    if wounds and not intent.committed:
+    if _wounds(one, intent) and not intent.committed:
         return config.INTENT_WAIT_MS_MIN
     return min(max(intent.until - wall, config.INTENT_WAIT_MS_MIN), config.INTENT_WAIT_MS_MAX)
+
+
+def _wounds(one: Round, intent: Intent) -> bool:
+    """Whether a round is of an older transaction that holds keys, or takes a forwarded one back."""
+    own = intent_of(one.ask) if isinstance(one.ask, Put) else None
+    if own is None or own.began > intent.began:
+        return False
+    return own.first != one.ask.key or own.began == URGENT
 
 
 class OpenPrepares:

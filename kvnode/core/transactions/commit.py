@@ -293,6 +293,8 @@ class BatchCommit:
             intent = new_intent(local, min(keys), len(keys), self._rank)
             writes = IntentWrites(local, host.tasks.rids, intent)
             attempt = Attempt(local, writes, first.request.watched, self._deadline)
+            if len(keys) + self.planner.batch.pages_read > config.RENEWED_KEYS_MIN:
+                host.tasks.start(attempt.keep_alive(host.tasks))
             result = yield from self._attempt(attempt, plan)
             self.planner.failed_keys = attempt.failed_keys
             outcome = "committed" if isinstance(result, tuple) else "aborted"
@@ -321,6 +323,7 @@ class BatchCommit:
         """Hold keys until the plan is validated and staged, and commit it. Ends with a plan if that
         has a smaller key than the first one.
         """
+        versions = self.planner.sees_versions
         while True:
             wanted = self._wanted(plan)
             if min(wanted, default=attempt.first) < attempt.first:
@@ -342,7 +345,9 @@ class BatchCommit:
             handed_back = self._hand_back(attempt.contents, plan)
             if not self.members:
                 return HANDED_BACK
-            if handed_back or not (plan.replies and plan.holds_with(attempt.contents)):
+            if handed_back or not (
+                plan.replies and plan.holds_with(attempt.contents, versions=versions)
+            ):
                 renewed = yield from self.planner.plan(
                     attempt.contents, self.allowed_ms, locked=True
                 )
@@ -352,6 +357,8 @@ class BatchCommit:
             elif not attempt.missing(wanted):
                 assert plan.reads.keys() <= attempt.contents.keys(), "a guess would be committed"
                 self._note_users(plan)
+                if not self._local.routes.sole_peers:
+                    self._host.evaluator.copies.remote.note(plan.reads | plan.changes)
                 return (yield from attempt.commit(wanted.get(attempt.first))) or plan.replies
 
     def _wanted(self, plan: BatchPlan) -> dict[bytes, Content | None]:
@@ -382,9 +389,9 @@ class BatchCommit:
         return bool(unfit)
 
     def _note_users(self, plan: BatchPlan) -> None:
-        """Keys stay contended while transactions of several nodes would lock them."""
+        """Keys stay contended while transactions of several nodes would lock them, or outbid their owners."""
         local = self._local
-        if local.contention.keys and not _uses_one_key(plan):
+        if local.contention.keys and not (_uses_one_key(plan) and local.routes.sole_peers):
             for each in self.members:
                 for contended in filter(None, map(local.contention.keys.get, each.keys)):
                     contended.users[each.origin or local.me] = local.now

@@ -25,6 +25,7 @@ from kvnode.core.functions.together import UNREADABLE
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Publishes
 from kvnode.core.tasks.scheduler import Coroutine, Steps, Tasks
+from kvnode.core.transactions.bundles import Bundles
 from kvnode.core.transactions.evaluator import Batch
 from kvnode.core.transactions.locking import IntentWrites, is_committed, reply_of
 from kvnode.core.transactions.oneround import Decision, Stages, decide
@@ -90,6 +91,7 @@ class Transactions:
         self._settling: set[bytes] = set()
         """Keys whose intents are being settled. Invariant: a task runs for each."""
         self.queue = CommitQueue(local, tasks, read_list, publisher, stage)
+        self._bundles = Bundles(local, self.queue.add)
         self._finishing = self.queue.finishing
         self.scripts = Scripts(local, tasks)
         self._paged_reads = PagedReads(local, tasks.rids, self.queue.evaluator)
@@ -190,10 +192,14 @@ class Transactions:
             pending.may_forward = False
         self.queue.add(pending)
 
-    def joins(self, client: Address, put: Put, alone: Callable[[Address, Put], None]) -> bool:
-        """Queue the plain command of a port, if transactions crowd its key. `alone` begins it as a put."""
+    def may_join(self, client: Address, put: Put) -> bool:
+        """Whether a put is a plain command of a port, which the commit queue could carry out."""
         of_port = isinstance(client, bytes) and client.startswith(DOOR_PREFIX)
-        if not of_port or put.story or not self._joins_queue(put.key, {put.function}):
+        return of_port and not put.story and put.function in self._local.functions.on_content
+
+    def joins(self, client: Address, put: Put, alone: Callable[[Address, Put], None]) -> bool:
+        """Queue such a command, if transactions crowd its key. `alone` begins it as a put."""
+        if not (self.queue.is_crowded(put.key) and self.may_join(client, put)):
             return False
         ask = Transact(put.rid, (KeyStep(put.key, put.function, put.args),), put.timeout_ms)
 
@@ -207,7 +213,7 @@ class Transactions:
             )
 
         self._local.counters["commands_queued"] += 1
-        self.queue.add(self._pending(client, ask, [put.key], answer))
+        self._bundles.add(self._pending(client, ask, [put.key], answer))
         return True
 
     def _joins_queue(self, key: bytes, functions: set[bytes]) -> bool:
@@ -349,13 +355,17 @@ class Transactions:
 
     # ---- the transactions of others --------------------------------------------------------
 
-    def settle(self, key: bytes, intent: Intent) -> None:
+    def settle(self, key: bytes, intent: Intent, urgent: bool) -> None:
         """End the transaction that has locked this key: finish it if it is committed, else abort it."""
         if key not in self._settling:
             self._settling.add(key)
             self._local.counters["intents_settled"] += 1
             named = Intent(intent.id, intent.began, intent.first, staged=intent.staged)
-            self.tasks.start((self._settle_staged if intent.staged else self._settle)(key, named))
+            self.tasks.start(
+                self._settle_staged(key, named)
+                if intent.staged
+                else self._settle(key, named, urgent)
+            )
 
     def _settle_staged(self, key: bytes, intent: Intent) -> Steps[None]:
         writes = IntentWrites(self._local, self._rids, intent)
@@ -370,9 +380,9 @@ class Transactions:
         self._settling.remove(key)
         self._settled(key)
 
-    def _settle(self, key: bytes, intent: Intent) -> Steps[None]:
+    def _settle(self, key: bytes, intent: Intent, urgent: bool) -> Steps[None]:
         writes = IntentWrites(self._local, self._rids, intent)
-        found = yield from writes.ask_first()
+        found = yield from writes.ask_first(urgent=urgent)
         others = [k for k in found if isinstance(k, bytes)] if isinstance(found, tuple) else None
         if key == intent.first:
             if others is not None:

@@ -14,6 +14,7 @@ from kvnode.core.functions.stored import content_of, newest_of
 from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
 from kvnode.core.tasks.scheduler import Steps
+from kvnode.core.transactions.guesses import RemoteGuesses
 from kvnode.core.values.consensus import HEAD_BYTES, VALUED
 from kvnode.core.values.store import HOLE, Unreadable
 from kvnode.protocol.messages import Error, Failed, Get, Got
@@ -39,6 +40,7 @@ class Copies:
     def __init__(self, local: Local, rids: Asker) -> None:
         self._local = local
         self._rids = rids
+        self.remote = RemoteGuesses(local)
 
     def own_version(self, key: bytes) -> Version | None:
         """What this node has accepted last; None if that is damaged, or if it is no owner."""
@@ -63,7 +65,7 @@ class Copies:
         """The same for a plan. A lock is taken to commit, and its release to be on the way."""
         version = self.own_version(key)
         if version is None:
-            return None
+            return self.remote.get(key)
         if version.intent is not None and version.intent.write is not None:
             value, expires_at, meta = version.intent.write
             version = Version(0, version.time, {}, value, expires_at, 0, 0, meta)

@@ -70,8 +70,9 @@ class Batch(Struct, eq=False, gc=False):
     micros: int = 0
     """The time of its last run, if that lacked keys."""
     pages_read: int = 0
+    unused_keys: tuple[bytes, ...] = ()
     publishing_steps: frozenset[int] = frozenset()
-    """Both of its last run. Steps are counted through all transactions."""
+    """These three are of its last run. Steps are counted through all transactions."""
 
 
 def failure_of(problem: Problem) -> Failed:
@@ -131,6 +132,7 @@ class Evaluator:
             job = replace(job, rid=self._rids.next())
         changes = result.changes
         batch.pages_read = result.pages_read
+        batch.unused_keys = result.unused_keys
         for key in changes:
             if key not in contents and key < TABLES_HEADER:
                 return NO_LUA

@@ -1,7 +1,8 @@
 """Transactions on keys that several nodes use go to one of them, the leader, and share its batches.
+So do those that an owner could commit in one round.
 
 Promises: a forwarded transaction takes effect at most once, and its client gets its reply even if the leader
-dies. Never: forwards one twice, or before a conflict. Input: ForwardTransaction, ForwardedOutcome, lost peers,
+dies. Never: has one at two leaders. Input: ForwardTransaction, ForwardedOutcome, lost peers,
 ticks. See docs/internals/commit-queue.md "Forwarding".
 """
 
@@ -9,7 +10,7 @@ from __future__ import annotations
 
 import re
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import lru_cache, partial
 
 from msgspec import Struct
@@ -48,6 +49,7 @@ class AtLeader(Struct):
     receipt: ReceiptName
     heard: Millis
     """When it was sent, or the leader last said that it has it."""
+    patience: Millis
     deadline: Millis
 
 
@@ -62,10 +64,13 @@ class Forwarding:
         self._receipts = ReceiptNames(local)
         self._sent: dict[int, AtLeader] = {}
         self._recovering = 0
-        self._unanswered: dict[tuple[NodeId, int], Millis] = {}
-        """Node and request that it has forwarded here -> when it is told that this is still under way."""
+        self._unanswered: dict[tuple[NodeId, int], tuple[Millis, Millis]] = {}
+        """Node and request that it has forwarded here -> when it is next told that this is under way,
+        and how often."""
         self._passed_over: dict[NodeId, Millis] = {}
         """Member that has failed as a leader -> until when it is not chosen."""
+        self._only_contended_until: Millis = 0
+        """After a transaction was taken back, none is forwarded merely to save rounds."""
         self._received: OrderedDict[ReceiptName, Millis] = OrderedDict()
         """What was forwarded to this node -> when a second copy of it would be too late."""
 
@@ -83,9 +88,14 @@ class Forwarding:
         local = self._local
         if not pending.may_forward or local.protocol < FORWARDING_PROTOCOL:
             return None
-        if local.contention.keys.keys().isdisjoint(pending.keys):
+        keys, routes = pending.keys, local.routes
+        if not local.contention.keys.keys().isdisjoint(keys):
+            owners = routes.owners[routes.partition(keys[0])]
+            leader = self._leader(owners if _have_one_tag(keys) else routes.members)
+        elif owners := self._owners_for_one_round(keys):
+            leader = self._leader(owners)
+        else:
             return None
-        leader = self._leader(pending.keys)
         return leader if leader != local.me and self._can_travel(pending) else None
 
     def takes(self, pending: Pending) -> bool:
@@ -96,12 +106,13 @@ class Forwarding:
         pending.may_forward = False
         contended = [key for key in pending.keys if key in local.contention.keys]
         left = min(config.FORWARDED_MS_MAX, (pending.deadline - local.now) / 2)
-        rid, receipt = self._tasks.rids.next(), self._receipts.take(min(contended))
+        rid, receipt = self._tasks.rids.next(), self._receipts.take(min(contended or pending.keys))
         self._sent[rid] = AtLeader(
             pending=pending,
             leader=leader,
             receipt=receipt,
             heard=local.now,
+            patience=_patience(contended),
             deadline=local.now + left,
         )
         message = ForwardTransaction(
@@ -116,12 +127,20 @@ class Forwarding:
         local.outbox.send(leader, message)
         return True
 
-    def _leader(self, keys: list[bytes]) -> NodeId:
+    def _owners_for_one_round(self, keys: list[bytes]) -> tuple[NodeId, ...]:
+        """The owners of a hash tag or a large collection, if they are three others, and all are well."""
         local = self._local
-        tagged = b"{" in keys[0] and len(set(hash_slots(keys))) == 1
-        nodes = (
-            local.routes.owners[local.routes.partition(keys[0])] if tagged else local.routes.members
-        )
+        if not (_have_one_tag(keys) if keys[1:] else not local.paged_keys.hinted.isdisjoint(keys)):
+            return ()
+        partition = local.routes.partition(keys[0])
+        owners = local.routes.owners[partition]
+        if len(owners) != 3 or local.me in owners or partition in local.routes.pending:
+            return ()
+        troubled = local.now < self._only_contended_until or any(map(local.peers.lags, owners))
+        return () if troubled else owners
+
+    def _leader(self, nodes: Iterable[NodeId]) -> NodeId:
+        local = self._local
         for node in sorted(nodes):
             if not local.peers.lags(node) and self._passed_over.get(node, 0) <= local.now:
                 return node
@@ -165,7 +184,9 @@ class Forwarding:
     def _take_back(self, rid: int) -> None:
         local, sent = self._local, self._sent.pop(rid)
         local.counters["transactions_taken_back"] += 1
-        self._passed_over[sent.leader] = local.now + config.FORWARD_CONTENDED_MS
+        if sent.patience == config.LEADER_SILENT_MS:
+            self._passed_over[sent.leader] = local.now + config.FORWARD_CONTENDED_MS
+        self._only_contended_until = local.now + config.FORWARD_CONTENDED_MS
         self._tasks.start(self._recover(sent))
 
     def _recover(self, sent: AtLeader) -> Coroutine[None]:
@@ -173,6 +194,9 @@ class Forwarding:
         deadline = sent.deadline + config.RECOVERY_MS
         outcome = yield from take_back(self._local, self._tasks, sent.receipt, deadline)
         self._recovering -= 1
+        sent.pending.may_forward = (
+            True  # to the next leader, where it need not contend with the others
+        )
         self._conclude(sent.pending, outcome)
 
     def on_peer_lost(self, peer: NodeId) -> None:
@@ -184,12 +208,12 @@ class Forwarding:
         """The same for one that is silent, or late. As a leader, do not be silent."""
         while self._received and next(iter(self._received.values())) <= now:
             self._received.popitem(last=False)
-        for (origin, rid), due in self._unanswered.items():
+        for (origin, rid), (due, interval) in self._unanswered.items():
             if due <= now:
-                self._unanswered[origin, rid] = now + config.LEADER_SILENT_MS / 4
+                self._unanswered[origin, rid] = now + interval, interval
                 self._tell(origin, ForwardedOutcome(rid, under_way=True))
         for rid, sent in list(self._sent.items()):
-            if now >= min(sent.heard + config.LEADER_SILENT_MS, sent.deadline):
+            if now >= min(sent.heard + sent.patience, sent.deadline):
                 self._take_back(rid)
 
     # ---- the leader ------------------------------------------------------------------------
@@ -212,7 +236,8 @@ class Forwarding:
         for key in forwarded.contended:
             local.contention.mark(key, local.now)
         local.budget.forwarded += 1
-        self._unanswered[sender, forwarded.rid] = local.now + config.LEADER_SILENT_MS / 4
+        interval = _patience(forwarded.contended) / 4
+        self._unanswered[sender, forwarded.rid] = local.now + interval, interval
         pending = Pending(
             request=request,
             keys=keys,
@@ -259,6 +284,15 @@ class Forwarding:
         """What must hold between turns. Raises AssertionError."""
         keys = {sent.receipt.key for sent in self._sent.values()}
         assert len(keys) == len(self._sent), "two transactions have one receipt"
+
+
+def _have_one_tag(keys: list[bytes]) -> bool:
+    return b"{" in keys[0] and len(set(hash_slots(keys))) == 1
+
+
+def _patience(contended: list[bytes]) -> Millis:
+    """How long a leader may be silent. Without contention, to take a transaction back costs little."""
+    return config.LEADER_SILENT_MS if contended else config.OWNER_SILENT_MS
 
 
 def _is_of_client(key: bytes) -> bool:

@@ -33,7 +33,7 @@ from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.functions.stored import digest_of_write
 from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
-from kvnode.core.tasks.scheduler import Outcome, Steps
+from kvnode.core.tasks.scheduler import Coroutine, Outcome, Steps, Tasks
 from kvnode.core.transactions.sizes import windows
 from kvnode.protocol.messages import Error, Failed, Put, Written
 from kvnode.protocol.transactions import (
@@ -43,11 +43,13 @@ from kvnode.protocol.transactions import (
     HOLD,
     KEYS_IN_USE,
     RELEASE,
+    RENEW,
+    UNLESS_RENEWED,
 )
 from kvnode.protocol.types import DEFAULT, STRONG, Intent, Millis, Time
 
 _pack = msgspec.msgpack.Encoder().encode
-ANTICIPATING_PROTOCOL = 4
+ANTICIPATING_PROTOCOL, RENEWING_PROTOCOL = 4, 6
 ABORTED = Failed(0, 0, Error.OVERLOADED, KEYS_IN_USE)
 EXPIRING = Failed(0, 0, Error.OVERLOADED, "keys of this transaction expired while it read them")
 
@@ -82,9 +84,13 @@ class IntentWrites:
             args=(self._packed, *args),
         )
 
-    def ask_first(self) -> Steps[Reply | Failed]:
-        """Abort the transaction unless it is committed: then its other keys are told."""
-        (answer,) = yield [self.put(self.intent.first, ABORT)]
+    def ask_first(self, *, urgent: bool = True) -> Steps[Reply | Failed]:
+        """Abort the transaction unless it is committed: then its other keys are told.
+
+        urgent: also if its coordinator keeps renewing it. Otherwise that ends with null.
+        """
+        args = () if urgent else (UNLESS_RENEWED,)
+        (answer,) = yield [self.put(self.intent.first, ABORT, *args)]
         return reply_of(answer)
 
     def drop(self, keys: Iterable[bytes]) -> Steps[None]:
@@ -166,6 +172,15 @@ class Attempt:
         self.failed_keys: set[bytes] = set()
         self._committed: bool | None = False
         """None if nobody knows."""
+        self._ended = False
+
+    def keep_alive(self, tasks: Tasks) -> Coroutine[None]:
+        """Renew the first key's intent until this attempt ends, or its deadline passes."""
+        while self._local.protocol >= RENEWING_PROTOCOL:
+            yield tasks.sleep(config.INTENT_RENEW_MS)
+            if self._ended or self._local.now >= self.deadline:
+                return
+            yield [self.writes.put(self.first, RENEW)]
 
     def missing(self, wanted: Wanted) -> Wanted:
         """The holds that come next. Without any, a commit would write just what is wanted."""
@@ -245,6 +260,7 @@ class Attempt:
 
     def end(self) -> Steps[None]:
         """Steps 4 and 5, or the dropping of all intents."""
+        self._ended = True
         if self._committed:
             yield from self.writes.release(self._others)
         elif self._committed is not None:

@@ -6,7 +6,7 @@ counts (`commit.py`).
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -26,7 +26,7 @@ from kvnode.core.transactions.sizes import values_problem
 from kvnode.protocol.messages import Failed, Get, Got
 from kvnode.protocol.redis.kinds import PAGE
 from kvnode.protocol.redis.pages import digest_of_page
-from kvnode.protocol.transactions import transaction_problem
+from kvnode.protocol.transactions import SCRIPT, transaction_problem
 from kvnode.protocol.types import DEFAULT, STRONG, Millis, Time, WallMillis, decode_record
 
 
@@ -42,12 +42,17 @@ class BatchPlan(Struct, frozen=True, gc=False):
     after: Time = 0
     """The writes must be dated later than this (`scriptclock.py`)."""
 
-    def holds_with(self, found: Mapping[bytes, Content]) -> bool:
-        """Whether it stays the same if some of its keys turn out to have these contents."""
+    def holds_with(self, found: Mapping[bytes, Content], *, versions: bool = True) -> bool:
+        """Whether it stays the same if some of its keys turn out to have these contents.
+
+        versions: whether a value has to have the version that was guessed.
+        """
         tombstones = []
         for key, guess in self.reads.items():
             content = found.get(key, guess)
             if content == guess:
+                continue
+            if not (versions or self.after) and content._replace(cas=guess.cas) == guess:
                 continue
             if content.value is not None or guess.value is not None:
                 return False
@@ -113,6 +118,7 @@ class Planner:
                 return EXPIRING if certain else BatchPlan(reads)
             contents = reads | self.overwritten if self.overwritten else reads
             began = self.evaluating_since = local.now
+            batch.unused_keys = ()
             evaluated = yield from self._evaluator.evaluate(batch, contents, wall)
             self.evaluating_since = 0
             written = len(evaluated[1]) if type(evaluated) is tuple else 0
@@ -139,7 +145,22 @@ class Planner:
             ):
                 evaluated = self._evaluator.refuse_after_all(batch, problem)
             assert not isinstance(evaluated, MoreKeys)
+            if batch.unused_keys:
+                self._leave_out_unused(reads, known if locked else ())
             return BatchPlan(reads, wall, *evaluated) if isinstance(evaluated, tuple) else evaluated
+
+    def _leave_out_unused(self, reads: Changes, held: Container[bytes]) -> None:
+        """Scripts of queues declare many more keys than a call uses. Nothing rests on those."""
+        watched = self._members[0].request.watched
+        for key in self.batch.unused_keys:
+            if key not in watched and key not in held:
+                del reads[key]
+
+    @property
+    def sees_versions(self) -> bool:
+        """Whether a command of the batch may look at the version of a value."""
+        functions = {step.function for each in self._members for step in each.request.steps}
+        return not functions - {SCRIPT} <= self._local.functions.on_content
 
     def _guess(
         self, keys: Iterable[bytes], known: Mapping[bytes, Content], reads: Changes
@@ -162,6 +183,8 @@ class Planner:
         for key, answer in zip(keys, (yield gets), strict=True):
             if isinstance(answer, Got):
                 reads[key] = self._fetched[key] = content_in_record(answer.record)
+                if len(self.keys) > 1:
+                    self._evaluator.copies.remote.note({key: reads[key]})
             else:
                 self.failed_keys.add(key)
                 failure = Failed(0, 0, answer.error, answer.message, answer.hint)
@@ -174,6 +197,7 @@ class Planner:
     def forget_guesses(self) -> None:
         """What was read of other nodes' keys is out of date."""
         self._fetched.clear()
+        self._evaluator.copies.remote.forget(self.keys)
 
     def _keep_pages(self, contents: Iterable[Content]) -> None:
         """Pages that the batch has locked cannot be fetched, but their holds have read them."""

@@ -86,7 +86,9 @@ class CommitQueue:
         if pending.request.watched:
             pending.must_lock = True
             pending.batch_max = 1
-        if local.contention.keys and self.forwarding.takes(pending):
+        if (local.contention.keys or not local.routes.sole_peers) and self.forwarding.takes(
+            pending
+        ):
             return None
         if self._claims.keys().isdisjoint(pending.keys) and self.awaited.isdisjoint(pending.keys):
             return self._begin([pending])
@@ -260,6 +262,7 @@ class CommitQueue:
     def on_tick(self, now: Millis) -> None:
         """Refuse what has waited for too long, and let transactions pass a slow script."""
         self.local.contention.expire(now)
+        self.evaluator.copies.remote.expire()
         while self.raced and next(iter(self.raced.values())) <= now:
             del self.raced[next(iter(self.raced))]
         if not self.waiting:

@@ -14,7 +14,7 @@ from kvnode.core.transactions.locking import Attempt, IntentWrites, new_intent
 from kvnode.protocol.messages import Error, Failed
 from kvnode.protocol.redis.kinds import PAGE
 from kvnode.protocol.redis.pages import receipt_key
-from kvnode.protocol.transactions import ReceiptName
+from kvnode.protocol.transactions import URGENT, ReceiptName
 from kvnode.protocol.types import Millis
 
 UNKNOWN = Failed(
@@ -66,7 +66,7 @@ def take_back(
 ) -> Coroutine[bytes | Failed]:
     """Decide what has become of a forwarded transaction. Ends with its reply; empty if it has not run."""
     while local.now < deadline:
-        writes = IntentWrites(local, tasks.rids, new_intent(local, name.key, 1, began=1))
+        writes = IntentWrites(local, tasks.rids, new_intent(local, name.key, 1, began=URGENT))
         attempt = Attempt(local, writes, {}, deadline)
         outcome = yield from _decide(attempt, name)
         tasks.start(attempt.end())

@@ -201,6 +201,8 @@ class Interpreter:
         result.messages = self._messages
         if shared.missing:
             result.missing_keys = tuple(shared.missing)
+        elif len(job.contents) > 1:
+            result.unused_keys = tuple([key for key in job.contents if key not in shared.used])
         return result
 
     def _transaction(
@@ -217,6 +219,7 @@ class Interpreter:
                 if step[1] == SCRIPT:
                     reply, changes = self._script(step, held, job, number)
                 else:
+                    self._shared.used.update((step[0], *step[3]))
                     reply, changes = paging.step(KeyStep(*step), held)
                     paging.replies.count_writes(
                         changes, changed

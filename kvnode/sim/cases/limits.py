@@ -56,6 +56,8 @@ WORK_BYTES = (
     "GROUP_BYTES_MAX",
     "BACKGROUND_BYTES_MAX",
     "EVICTION_CANDIDATE_BYTES",
+    "STAGING_BYTES_MAX",
+    "SLICE_WORK",
 )
 """The bounds of what a node does at once."""
 

@@ -58,6 +58,9 @@ WHEN_MIXED = (
     "lowered budgets",
     "forwarded transactions",
     "transactions taken back",
+    "commits in one round",
+    "staged intents confirmed",
+    "staged intents settled",
     "merged keys",
     "scheduled backups",
     "expired backups",
@@ -178,5 +181,8 @@ def happened(world: World, case: Case) -> dict[str, int]:
         counts["second rounds"] += counters["second_rounds"]
         counts["forwarded transactions"] += counters["transactions_forwarded"]
         counts["transactions taken back"] += counters["transactions_taken_back"]
+        counts["commits in one round"] += counters["transactions_in_one_round"]
+        counts["staged intents confirmed"] += counters["transactions_confirmed"]
+        counts["staged intents settled"] += counters["transactions_unfinished"]
         counts["clean stops"] += machine.clean_stops
     return dict(sorted((+counts).items()))

@@ -19,6 +19,8 @@ from tests.harness.sim.dialogue import ask, send
 from tests.harness.sim.guarding import world_of
 from tests.harness.sim.scripts import SimLua
 
+pytestmark = pytest.mark.usefixtures("locks_only")
+
 
 def intents(world, *keys):
     """The intents that the nodes that are up hold for these keys, by key."""

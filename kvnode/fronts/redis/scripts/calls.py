@@ -45,6 +45,7 @@ class JobKeys:
         self.paging = Paging(FUNCTIONS, job)
         self.missing: dict[bytes, None] = {}
         """The stored keys that scripts have used, and that the job lacks."""
+        self.used: set[bytes] = set()
         self.calls_ahead = 0
         """The commands since the first one that lacked a key or a page, with that one."""
 
@@ -125,6 +126,7 @@ class ScriptKeys:
         """What a key holds that the script has not used yet."""
         key = stored_key(self._db, name) if self._db or name >= MARK else name
         content = self._before.get(key)
+        self._shared.used.add(key)
         if content is None:
             content = GONE
             self._shared.missing[key] = None

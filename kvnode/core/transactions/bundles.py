@@ -1,0 +1,82 @@
+"""Plain commands on a contended key, which enter the commit queue together, as one transaction.
+
+Promises: each gets the reply that it would have had alone. Never: has two bundles of one key under way.
+
+A forwarded transaction needs a receipt. With one for each command, a hot counter would write a register for
+each increment.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+
+import msgspec
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.functions.packing import pack_reply
+from kvnode.core.state.local import Local
+from kvnode.core.transactions.locking import ABORTED
+from kvnode.core.transactions.pending import Pending
+from kvnode.protocol.messages import Error, Failed
+
+_split = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
+
+
+class Bundles:
+    """Those of one node."""
+
+    def __init__(self, local: Local, add: Callable[[Pending], None]) -> None:
+        """`add` puts a transaction into the commit queue."""
+        self._local = local
+        self._add = add
+        self._waiting: dict[bytes, deque[Pending]] = {}
+        """Key with a bundle under way -> the commands that have come since."""
+
+    def add(self, command: Pending) -> None:
+        """Queue a transaction of one step on one key."""
+        (key,) = command.keys
+        if key in self._waiting:
+            return self._waiting[key].append(command)
+        self._waiting[key] = deque([command])
+        return self._begin(key)
+
+    def _begin(self, key: bytes) -> None:
+        waiting = self._waiting[key]
+        while waiting and waiting[0].deadline <= self._local.now:
+            waiting.popleft().answer(ABORTED)
+        if not waiting:
+            del self._waiting[key]
+            return
+        first = waiting.popleft()
+        commands, room = [first], config.BUNDLE_WEIGHT_MAX - first.weight
+        while waiting and (room := room - waiting[0].weight) >= 0:
+            commands.append(waiting.popleft())
+        request = replace(first.request, steps=tuple([each.request.steps[0] for each in commands]))
+        answer = partial(self._answer, key, commands)
+        self._add(Pending(request, [key], answer, first.timeout, first.deadline))
+
+    def _answer(self, key: bytes, commands: list[Pending], outcome: bytes | Failed) -> None:
+        self._local.outbox.soon(self._begin, key)
+        if len(commands) == 1 or (isinstance(outcome, Failed) and not _may_be_of_one(outcome)):
+            for each in commands:
+                each.answer(outcome)
+        elif replies := _replies_in(outcome):
+            for each, reply in zip(commands, replies, strict=True):
+                each.answer(pack_reply([reply]))
+        else:  # one of them has broken a limit, and nothing was written
+            for each in commands:
+                self._add(each)
+
+
+def _may_be_of_one(failure: Failed) -> bool:
+    return failure.error in (Error.INVALID, Error.REFUSED) and not failure.maybe_applied
+
+
+def _replies_in(outcome: bytes | Failed) -> list[msgspec.Raw]:
+    try:
+        return _split(outcome) if isinstance(outcome, bytes) else []
+    except msgspec.ValidationError:
+        return []
