@@ -83,6 +83,7 @@ class Planner:
             keys = [key for key in keys if key not in self.overwritten]
         self.keys = keys
         """All others that any evaluation has used."""
+        self._always_read = keys if len(keys) == 1 else members[0].request.watched
         self._fetched: Changes = {}
         self.failed_keys: set[bytes] = set()
         self.evaluating_since: Millis = 0
@@ -151,9 +152,8 @@ class Planner:
 
     def _leave_out_unused(self, reads: Changes, held: Container[bytes]) -> None:
         """Scripts of queues declare many more keys than a call uses. Nothing rests on those."""
-        watched = self._members[0].request.watched
         for key in self.batch.unused_keys:
-            if key not in watched and key not in held:
+            if key not in self._always_read and key not in held:
                 del reads[key]
 
     @property
