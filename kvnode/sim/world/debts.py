@@ -7,7 +7,9 @@ that were lost on the way, or with a boot.
 
 from __future__ import annotations
 
+from collections.abc import Container
 from heapq import heappop, heappush
+from typing import cast
 
 from kvnode import config
 from kvnode.core.state.outbox import Turn
@@ -27,7 +29,9 @@ class Debts:
         self._owed: dict[tuple[Address, int], tuple[Tenths, Get | Put | Scan]] = {}
         """Client and request id -> when it is due, and what. A desk uses an answered id again."""
         self._due: list[tuple[Tenths, bytes, int]] = []
-        self._new_commands: list[tuple[bytes, Put]] = []
+        self._commands: dict[tuple[Address, int], tuple[int, Put]] = {}
+        """Those of them that may yet join the commit queue, each with the turn of its arrival."""
+        self._turns = 0
         self._queued = 0
 
     # The tuples below are made once. A union of types would be built again at each call.
@@ -39,19 +43,21 @@ class Debts:
             self._owed[client, message.rid] = due, message
             heappush(self._due, (due, client, message.rid))
             if type(message) is Put and message.function:
-                self._new_commands.append((client, message))
+                self._commands[client, message.rid] = self._turns, message
 
-    def note_queued(self, total: int, now: Tenths) -> None:
-        """So many commands have joined the commit queue since the boot. Those of this turn may wait there
-        beyond their timeout (docs/limits.md "Sizes").
+    def note_queued(self, total: int, contended: Container[bytes]) -> None:
+        """So many commands have joined the commit queue since the boot: on arrival, or when they found their
+        key contended. They may wait there beyond their timeout (docs/limits.md "Sizes").
         """
         if total > self._queued:
-            for client, put in self._new_commands:
-                due = now + tenths(config.QUEUE_MS_MAX + put.timeout_ms) + SLACK
-                self._owed[client, put.rid] = due, put
-                heappush(self._due, (due, client, put.rid))
+            for (client, rid), (arrived, put) in list(self._commands.items()):
+                if arrived == self._turns or put.key in contended:
+                    del self._commands[client, rid]
+                    due = self._owed[client, rid][0] + tenths(config.QUEUE_MS_MAX)
+                    self._owed[client, rid] = due, put
+                    heappush(self._due, (due, cast(bytes, client), rid))
         self._queued = total
-        self._new_commands.clear()
+        self._turns += 1
 
     def excuse(self, now: Tenths) -> None:
         """The node has stood still. An answer that fell due meanwhile may need some turns."""
@@ -74,6 +80,7 @@ class Debts:
                 for message in messages:
                     if isinstance(message, (Got, Written, Failed, Scanned)):
                         self._owed.pop((client, message.rid), None)
+                        self._commands.pop((client, message.rid), None)
         while self._due and self._due[0][0] < now:
             _, client, rid = heappop(self._due)
             due, ask = self._owed.get((client, rid), (now, None))

@@ -293,7 +293,9 @@ class SimNode:
         if another or turn.number % CHECKED_EACH == 0:
             with self.cost.free():
                 node.check_invariants()
-        self._debts.note_queued(self.local.counters.get("commands_queued", 0), self._timeline.now)
+        self._debts.note_queued(
+            self.local.counters.get("commands_queued", 0), self.local.contention.keys
+        )
         self._debts.pay(turn, self._timeline.now)
 
     # ---- the transport's part --------------------------------------------------------------

@@ -5,6 +5,7 @@ from itertools import count
 import pytest
 
 from kvnode import config
+from kvnode.core.functions.paged.reader import PageReader
 from kvnode.sim.judge.redis import NO_REPLY, ErrorReply
 from kvnode.sim.world.world import World
 from tests.harness.cases import later
@@ -286,3 +287,62 @@ def test_a_busy_large_queue_is_read_at_one_moment_with_other_keys(workers_at, no
     for length, last, sent in replies[4::5]:
         assert (length, last) == (2_000 + int(sent), b"0123456789")
     workers.finish()
+
+
+@pytest.mark.parametrize("victim", ["n1", *later("n3", "n4", "n5")])
+@pytest.mark.parametrize("fault", ["crash", "pause"])
+def test_a_hot_counter_on_five_nodes_loses_no_request_with_a_node(fault, victim):
+    world = started(nodes=5)
+    workers = Workers(world, [name for name in world.names if name != victim], ["plain"] * 12)
+    world.run(400)
+    assert counted(world, "commands_queued") > counted(world, "transactions_forwarded") > 0
+    getattr(world, fault)(victim)
+    world.run(900)
+    workers.finish()
+
+
+def test_a_command_over_a_limit_fails_no_other_one_of_its_bundle():
+    world = started()
+    local = world.node("n2").local
+    local.contention.mark(b"text", local.now)
+    sent = [Client(world, "n2").send(f"APPEND text {'x' * 3_000}") for _ in range(5)]
+    world.run_until(lambda: all(sent))
+    assert sorted(reply for (reply,) in sent if isinstance(reply, int)) == [3_000, 6_000, 9_000]
+
+
+def long_list(world, key):
+    for _ in range(4):
+        ask(world, "n1", f"RPUSH {key} " + f"x {'y' * 40} " * 100)
+
+
+def test_long_evaluations_take_turns_with_other_requests(monkeypatch):
+    world = started()
+    long_list(world, "a")
+    long_list(world, "b")
+    world.run(100)
+    monkeypatch.setattr(config, "SLICE_WORK", 100)
+    turns, read = [], PageReader.read
+
+    def noted(reader, *page):
+        turns.append(world.node("n1").local.outbox.number)
+        return read(reader, *page)
+
+    monkeypatch.setattr(PageReader, "read", noted)
+    sent = [Client(world, "n1").send(f"LREM {key} 0 x") for key in "ab"]
+    world.run_until(lambda: all(sent))
+    assert sent == [[400], [400]]
+    assert len(set(turns)) > 2 * len(sent)
+
+
+@pytest.mark.parametrize("dies", [False, True])
+def test_a_reader_aborts_a_large_transaction_only_if_it_stands_still(monkeypatch, locks_only, dies):
+    monkeypatch.setattr(config, "TRANSACTION_ASKED_MAX", 1)
+    world = started()
+    replies = Client(world, "n1").send("MSET" + "".join(f" k{n} v" for n in range(200)))
+    world.run(300)
+    read = Client(world, "n2").send("GET k0")
+    if dies:
+        world.crash("n1")
+    world.run_until(lambda: read and (dies or replies))
+    assert world.node("n2").local.counters["intents_settled"]
+    assert read == [None if dies else b"v"]
