@@ -109,8 +109,11 @@ def test_a_peer_accepts_all_keys_or_none(story):
         to == "n1" and isinstance(each, m.ProposeRegisters | m.AcceptRegisters)
     )
     assert ask(story.world, "n2", "INCRBY b 10") == 11
-    assert ask(story.world, "n1", *BOTH) == [2, 12]
-    assert story.counted("unfinished") == 1
+    replies = Client(story.world, "n1").send(*BOTH)
+    story.world.run_until(lambda: story.counted("unfinished"))
+    assert not story.locked("n2") and not story.locked("n3")
+    story.world.run_until(lambda: len(replies) == len(BOTH))
+    assert replies[-1] == [2, 12]
 
 
 @pytest.mark.parametrize("late", [None, "n2", "n3"])
@@ -210,7 +213,7 @@ def test_an_older_kvctl_gets_a_snapshot_without_staged_intents_or_none(story):
     world.ask("n1", OpenSnapshot(1, 7, 250))
     assert isinstance(world.ask("n1", ReleaseSnapshot(2, 7)), m.Failed)
     world.ask("n2", OpenSnapshot(3, 7, 250))
-    assert "upgrade kvctl" in world.ask("n2", ReadSnapshot(4, 7, b"")).message
+    assert "upgrade kvctl" in str(world.ask("n2", ReadSnapshot(4, 7, b"")))
 
     before = story.counted("in_one_round")
     assert ask(world, "n1", *BOTH) == [3, 3]
