@@ -112,7 +112,7 @@ test-workloads: setup .venv/workloads/done
 	$(PYTEST) --timeout 3600 --durations 0 tests/workloads $(ARGS)
 
 bench-celery: setup .venv/workloads/done
-	$(BIN)/python -m bench.celery_jobs
+	$(BIN)/python -m bench.celery_jobs $(FOR)
 
 .venv/workloads/done: $(wildcard tests/workloads/requirements*.txt) tests/workloads/package.json
 	rm -rf $(@D) && mkdir -p $(@D) && cp tests/workloads/package.json $(@D)
@@ -185,7 +185,7 @@ test-detection: setup
 
 test-kills: setup
 	KILL_ROUNDS=300 $(BIN)/pytest tests/live/test_kill_rounds.py -s --timeout 3600
-	ACCOUNT_KILLS=10 $(BIN)/pytest tests/live/test_accounts.py -s
+	ACCOUNT_KILLS=50 $(BIN)/pytest tests/live/test_accounts.py -s
 
 # Fifty clean stops (or FOR=COUNT) of real nodes under workers of all protocols.
 test-stops: setup

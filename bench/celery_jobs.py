@@ -1,32 +1,36 @@
-"""`make bench-celery`: Celery's jobs per second, beside one Redis that syncs every write."""
+"""`make bench-celery`: the jobs of real Celery and BullMQ, beside one Redis that syncs every write.
+
+python -m bench celery [CHECKOUT]      also beside the nodes of another release
+"""
 
 from __future__ import annotations
 
-import statistics
+import argparse
 import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+import psutil
+
+from bench.headline import OURS
 from bench.page import publish, table
-from kvctl.testing import cluster
+from bench.rates import version_of
+from bench.results import ROOT, Samples, ratios, spread
+from bench.systems import kvnode
 from tools.live.applications import JOBS, QUEUES, WITHIN_S, Application
 from tools.live.procs import free_ports
 
 RUNS = 3
+LIBRARIES = {"Celery": "celery", "BullMQ": "bullmq"}
 METHOD = f"""\
 One producer sends {JOBS:,} small jobs, and then one worker with default settings runs them.
 Three nodes with fsync, beside one Redis with `appendfsync always`.
-The median of {RUNS} interleaved runs, and their range. Sending includes the producer's start."""
-
-
-@contextmanager
-def three_nodes(folder: Path) -> Iterator[str]:
-    """The URL of a new cluster."""
-    with cluster() as running:
-        yield running.redis_url
+The median of {RUNS} interleaved runs, and their range. Sending includes the producer's start.
+CPU time is that of all nodes with their Lua processes, from the producer's start to the last job."""
+SENT, RUN, CPU = "jobs sent per second", "jobs run per second", "CPU ms a job"
 
 
 @contextmanager
@@ -52,32 +56,60 @@ def time_when(condition: Callable[[], bool]) -> float:
     return time.monotonic()
 
 
-def rates(application: Application) -> tuple[float, float]:
-    """Jobs sent per second, and jobs run. The last few are left out, because some are delayed."""
-    producer, worker = QUEUES["celery"]
-    began = time.monotonic()
+def cpu_seconds(pids: list[int]) -> float:
+    """What these processes and their children have used so far."""
+    processes = [psutil.Process(pid) for pid in pids]
+    processes += [child for process in processes for child in process.children()]
+    return float(sum(sum(process.cpu_times()[:2]) for process in processes))
+
+
+def measure(application: Application, library: str, pids: list[int]) -> dict[str, float]:
+    """The figures of one run. The last few jobs are left out, because some are delayed."""
+    producer, worker = QUEUES[library]
+    began, used = time.monotonic(), cpu_seconds(pids)
     application.run(producer)
     sent, most = JOBS / (time.monotonic() - began), JOBS * 98 // 100
     with application.started(worker):
         began = time_when(lambda: bool(application.done))
-        return sent, most / (time_when(lambda: len(application.done) >= most) - began)
+        rate = most / (time_when(lambda: len(application.done) >= most) - began)
+        return {SENT: sent, RUN: rate, CPU: 1000 * (cpu_seconds(pids) - used) / JOBS}
+
+
+def one_run(source: Path | None) -> dict[str, float]:
+    """Each library on new nodes of this checkout; without one, on a new Redis."""
+    figures = {}
+    with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
+        home, pids = Path(folder), []
+        if source is None:
+            url = stack.enter_context(one_redis(home))
+        else:
+            addresses, pids, _ = kvnode(home / "nodes", stack, source=source)
+            url = f"redis://{addresses[0]}"
+        for name, library in LIBRARIES.items():
+            (home / library).mkdir()
+            found = measure(Application(home / library, url), library, pids)
+            figures |= {f"{name} {quantity}": value for quantity, value in found.items()}
+    return figures
 
 
 def main() -> None:
-    """Measure both servers in turn."""
-    servers = {"kvnode": three_nodes, "Redis": one_redis}
-    runs: dict[str, list[tuple[float, float]]] = {name: [] for name in servers}
+    """Measure the servers in turn."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("checkout", type=Path, nargs="?")
+    other = parser.parse_args().checkout
+    servers: dict[str, Path | None] = {OURS: ROOT, "Redis": None}
+    if other:
+        servers[version_of(other)] = other.resolve()
+    samples: Samples = {name: {} for name in servers}
     for name in list(servers) * RUNS:
-        with tempfile.TemporaryDirectory() as folder, servers[name](Path(folder)) as url:
-            runs[name].append(rates(Application(Path(folder), url)))
-    rows = [[name, *map(_summary, zip(*runs[name], strict=True))] for name in servers]
-    publish(
-        "celery", METHOD, table(("server", "jobs sent per second", "jobs run per second"), rows)
-    )
-
-
-def _summary(values: tuple[float, ...]) -> str:
-    return f"{statistics.median(values):,.0f} ({min(values):,.0f} to {max(values):,.0f})"
+        for quantity, value in one_run(servers[name]).items():
+            samples[name].setdefault(quantity, []).append(value)
+    head, rows = ["", *servers, *["ratio"] * bool(other)], []
+    for quantity, ours in samples[OURS].items():
+        values = [each[quantity] for each in samples.values()]
+        cells = [spread(each, int(CPU in quantity)) if any(each) else "" for each in values]
+        rows.append([quantity, *cells, *([spread(ratios(ours, values[-1]), 2)] if other else [])])
+    publish("celery", METHOD, table(head, rows), samples=samples)
 
 
 if __name__ == "__main__":

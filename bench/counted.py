@@ -224,6 +224,9 @@ WORKLOADS = {
     ),
     "GET, five nodes": Workload(GET, SET, nodes=5),
     "SET, five nodes": Workload(SET, SET, nodes=5),
+    "MULTI of two keys, five nodes, one in flight": Workload(
+        at_door(increments), SET, nodes=5, in_flight=1, share=1 / 64
+    ),
     "hot counter": Workload(INCR, SET, in_flight=50, share=1 / 4, hot=True),
     "hot counter, five nodes": Workload(INCR, SET, nodes=5, in_flight=50, share=1 / 4, hot=True),
     "GET, nine nodes, 768 in flight": Workload(GET, SET, nodes=9, in_flight=768),

@@ -28,7 +28,7 @@ ENTRIES = {
     "commands": Entry("bench.rates redis", "requests", "Pipelines, locks, rate limiters and transactions"),
     "pipelines": Entry("bench.pipelines", "requests", "Command order in a pipeline, and a hot counter"),
     "dynamodb": Entry(f"bench.dynamodb {EMULATORS}", "requests", "The DynamoDB API", make="bench-dynamodb"),
-    "celery": Entry("bench.celery_jobs", "requests", "Celery compared with Redis", make="bench-celery"),
+    "celery": Entry("bench.celery_jobs", "requests", "Celery and BullMQ", make="bench-celery"),
     "applications": Entry("bench.applications", "requests", "Queues, scripts and transactions",
                           make="bench-applications FOR=CHECKOUT"),
     "trips": Entry("bench.trips", "requests", "Round trips of transactions"),

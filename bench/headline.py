@@ -32,6 +32,10 @@ ROWS = {
     "single read, median ms": (quantity("get", 1, "p50 ms"), 2),
 }
 """Label -> quantity and decimal places."""
+QUEUE, QUEUE_ROW = (
+    "BullMQ jobs run per second",
+    "BullMQ jobs/s, one worker (Redis without replicas)",
+)
 
 
 def losses(samples: Samples) -> str:

@@ -72,7 +72,7 @@ def topic(wanted: str, saved: Mapping[str, Result]) -> str:
     return "\n\n".join(sections)
 
 
-def summaries(peers: Result | None) -> dict[str, str]:
+def summaries(peers: Result | None, queues: Result | None) -> dict[str, str]:
     """The top of the performance page, and its shorter form for the README."""
     if peers is None:
         text = f"`{command('peers')}` measures throughput and latency against Redis and etcd."
@@ -81,11 +81,18 @@ def summaries(peers: Result | None) -> dict[str, str]:
         [label, *(f"{median(each[quantity]):,.{digits}f}" for each in peers.samples.values())]
         for label, (quantity, digits) in headline.ROWS.items()
     ]
+    origin = provenance("peers", peers)
+    if queues is not None and queues.samples:
+        rates = {
+            name: f"{median(each[headline.QUEUE]):,.0f}" for name, each in queues.samples.items()
+        }
+        rows.append([headline.QUEUE_ROW, *(rates.get(name, "") for name in peers.samples)])
+        origin += f" The last row is from `{command('celery')}`."
     figures = table(("", *peers.samples), rows)
     plot = f"![Requests per second of each system, with their ranges](../{PLOT})"
     return {
         "summary": "\n\n".join(filter(None, (figures, plot, headline.losses(peers.samples)))),
-        "headline": f"{figures}\n\n{provenance('peers', peers)}",
+        "headline": f"{figures}\n\n{origin}",
     }
 
 
@@ -93,7 +100,7 @@ def generate(root: Path) -> dict[str, str]:
     """Path -> the content that follows from the results."""
     saved = results.load(root)
     blocks = {entry.topic: topic(entry.topic, saved) for entry in ENTRIES.values()}
-    blocks |= summaries(saved.get("peers"))
+    blocks |= summaries(saved.get("peers"), saved.get("celery"))
     faults = saved.get("faults")
     blocks["beside_faults"] = "\n".join(faults.report) if faults else f"Run `{command('faults')}`."
 

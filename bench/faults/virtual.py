@@ -28,6 +28,8 @@ RACKS_APART_MS = 40
 VICTIM = "n2"
 HOT = "three counters, each incremented at all healthy nodes at once"
 LOCKED = "keys that the faulty node's own transactions lock"
+QUEUE = "workers of one queue, at all healthy nodes"
+QUEUE_AT_VICTIM = "the same, if the faulty node commits for them"
 METHOD = f"""\
 Real nodes, ports and client sessions run on a virtual clock: a hop takes 0.1 ms, a sync 0.5 ms, and
 computing no time. A cell is the longest wait in ms of a client that sends {RATE} requests a second to a
@@ -35,9 +37,9 @@ healthy node, while another node has a fault of {FAULT_MS // 1000} s and recover
 Clients of the ports do not retry."""
 
 
-def strike(world: World, fault: str, for_ms: int) -> None:
+def strike(world: World, fault: str, for_ms: int, victim: str = VICTIM) -> None:
     """Let the victim have a fault for this long, and mend it."""
-    node = world.node(VICTIM)
+    node = world.node(victim)
     if fault == "killed":
         node.crash()
     elif fault == "paused":
@@ -81,6 +83,17 @@ def exposed_clients(world: World) -> dict[str, Client]:
     return {HOT: everywhere, LOCKED: reader}
 
 
+def queue_workers(world: World, victim: str) -> dict[str, Client]:
+    """Clients at all other nodes, which add and take jobs at the same moments."""
+    workers = [PortClient(world, name, workloads.queue) for name in world.names if name != victim]
+
+    def everywhere(number: int, done: simulated.Done) -> None:
+        for worker in workers:
+            worker(number, done)
+
+    return {QUEUE if victim == VICTIM else QUEUE_AT_VICTIM: everywhere}
+
+
 def beside_fault(
     seed: int,
     nodes: int,
@@ -89,15 +102,19 @@ def beside_fault(
     for_ms: int = FAULT_MS,
     after_ms: int = AFTER_MS,
     exposed: bool = False,
+    queue_beside: str = "",
 ) -> dict[str, Waits]:
-    """The waits of each client in one run."""
+    """The waits of each client in one run. queue_beside: the victim of a run with queue workers."""
     world = World(seed, nodes=nodes, q=64)
     simulated.prepare(world)
-    clients = exposed_clients(world) if exposed else ordinary_clients(world)
+    if queue_beside:
+        clients = queue_workers(world, queue_beside)
+    else:
+        clients = exposed_clients(world) if exposed else ordinary_clients(world)
     lasts_ms = for_ms + after_ms
     waits = {name: send(world, each, RATE, WARM_MS, lasts_ms) for name, each in clients.items()}
     world.run(WARM_MS)
-    strike(world, fault, for_ms)
+    strike(world, fault, for_ms, queue_beside or VICTIM)
     world.run(after_ms)
     world.run_until(lambda: all(len(w.ms) >= lasts_ms * RATE // 1000 for w in waits.values()))
     return waits
@@ -146,6 +163,10 @@ def main() -> None:
         total = sum((waits for run in runs for waits in run.values()), total)
         for run, fault in zip(runs, FAULTS, strict=True):
             run.update(beside_fault(options.seed, nodes, fault, exposed=True))
+            for victim in (VICTIM, "n1"):
+                run.update(beside_fault(options.seed, nodes, fault, queue_beside=victim))
+            for name in (HOT, QUEUE, QUEUE_AT_VICTIM):
+                total.failures += run[name].failures
         rows = [[name, *(str(run[name]) for run in runs)] for name in runs[0]]
         tables.append(table((f"{nodes} nodes", *FAULTS), rows))
     if not options.no_racks:

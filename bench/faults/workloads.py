@@ -111,6 +111,12 @@ def transaction(n: int, _: bytes) -> Request:
     return redis("MULTI", f"INCR|a:{n % KEYS}", f"INCR|b:{n % KEYS}", "EXEC")
 
 
+def queue(n: int, _: bytes) -> Request:
+    """A MULTI that adds a job, or one that takes it."""
+    job = f"LPUSH|jobs|{n}" if n % 2 else "RPOP|jobs"
+    return redis("MULTI", job, "INCR|events", "EXEC")
+
+
 def _scan(_: int, last: bytes) -> Request:
     cursor = re.match(rb"\*2\r\n\$\d+\r\n(\d+)", last)
     return redis(f"SCAN|{int(cursor[1]) if cursor else 0}")

@@ -1,4 +1,4 @@
-"""Transfers between accounts on five real nodes: the total holds, and each counts once."""
+"""Transfers between accounts on real nodes: the total holds, also in backups, and each counts once."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
+from kvctl.backup.file import open_backup
 from tests.conftest import eventually
 from tests.suites.servers import HOST, Nodes
 
@@ -65,17 +66,32 @@ def go_on(counts, totals):
     assert eventually(lambda: len(counts) >= enough[0] and len(totals) >= enough[1], 90)
 
 
+def backed_up(kvctl, path):
+    """The total and the count in a new backup."""
+    ran = kvctl("backup", "create", str(path))
+    assert ran.code == 0, ran.errors
+    with open_backup(str(path)) as backup:
+        values = {each.key: int(each.register.value) for block in backup.blocks() for each in block}
+    count = values.pop(b"hot")
+    return sum(values.values()), count
+
+
+@pytest.mark.parametrize("size", [3, 5])
 @pytest.mark.timeout(120 + 60 * KILLS)
-def test_transfers_keep_their_total_while_nodes_are_killed(kvctl):
-    kvctl.up(5, "--fronts")
+def test_transfers_keep_their_total_while_nodes_are_killed(kvctl, tmp_path, size):
+    """Three nodes commit them in one round, and five with locks."""
+    kvctl.up(size, "--fronts")
     nodes = Nodes(kvctl)
     ports = nodes.ports("redis")
     with clients(ports * 2, transfer) as (counts, failed), clients(ports, total) as (totals, _):
         go_on(counts, totals)
         for kill in range(KILLS):
             for line in ("fault kill n%d --yes", "fault restart n%d"):
-                nodes.do(line % (kill % 5 + 1))
+                nodes.do(line % (kill % size + 1))
                 go_on(counts, totals)
+            answered = max(counts)
+            saved, count = backed_up(kvctl, tmp_path / f"{kill}.kvb")
+            assert saved == 0 and count >= answered
     with clients(ports[:1], transfer) as (last, also_failed):
         assert eventually(lambda: last, 60)
     print(f"{len(counts)} transfers, {len(failed)} errors, {len(totals)} readings")

@@ -59,7 +59,7 @@ from kvnode.protocol.types import (
 )
 
 
-class Tally(Struct, gc=False):
+class StepVotes(Struct, gc=False):
     """The owners' answers to one step."""
 
     rid: int
@@ -70,7 +70,7 @@ class Tally(Struct, gc=False):
     """The places of keys that others have used meanwhile."""
 
 
-class Staging:
+class StagedCommits:
     """What the commits in one round of one node share."""
 
     def __init__(self, local: Local, proposer: Proposer) -> None:
@@ -79,7 +79,7 @@ class Staging:
         self.rids = local.questions.asker(
             from_node(Votes, self.on_votes), from_node(ReplicaRefused, self._on_refused)
         )
-        self.tallies: dict[int, Tally] = {}
+        self.tallies: dict[int, StepVotes] = {}
         self.waiting: dict[StagedCommit, None] = {}
         self.late: set[NodeId] = set()
         """The peers that had not voted when their last commit ended. The next does not wait for them."""
@@ -168,13 +168,13 @@ class Staging:
 class StagedCommit:
     """One attempt. Whoever begins it calls `end`."""
 
-    def __init__(self, staging: Staging) -> None:
+    def __init__(self, staging: StagedCommits) -> None:
         self._staging = staging
         self._local = staging.local
         self._proposer = staging.proposer
         self._reserved: list[bytes] = []
         self._woken = Future()
-        self._tallies: list[Tally] = []
+        self._tallies: list[StepVotes] = []
         self._peers: tuple[NodeId, ...] = ()
         self._keys: list[bytes] = []
         self._epochs: list[int] = []
@@ -313,7 +313,7 @@ class StagedCommit:
         self._note_stragglers(votes)
         return committed
 
-    def _reach_every_majority(self, votes: Tally, staged: list[bytes]) -> Coroutine[bool]:
+    def _reach_every_majority(self, votes: StepVotes, staged: list[bytes]) -> Coroutine[bool]:
         """Have all owners accept the transaction, or two of them confirm it."""
         local, late = self._local, self._staging.late
         yield from self._await(lambda: votes.agreed or not votes.waiting)
@@ -336,7 +336,7 @@ class StagedCommit:
         self._proposer.acceptor.on_advance(local.me, self._advance(own.rid, local.me, RELEASED))
         return True
 
-    def _confirm(self, peers: Collection[NodeId], own: Tally | None = None) -> Coroutine[bool]:
+    def _confirm(self, peers: Collection[NodeId], own: StepVotes | None = None) -> Coroutine[bool]:
         """Ends with whether these peers have confirmed, or else this node has accepted after all."""
         self._local.counters["transactions_confirmed"] += 1
         votes = self._tally(peers)
@@ -364,15 +364,15 @@ class StagedCommit:
             map(partial(register_of, ballot=pack_ballot(ballot)), self._keys, self._versions)
         )
 
-    def _accept(self, registers: list[bytes]) -> Tally:
+    def _accept(self, registers: list[bytes]) -> StepVotes:
         """Have this node accept all keys or none. Its vote counts once that is durable."""
         me = self._local.me
         own = self._tally((me,))
         self._proposer.acceptor.on_accept(me, self._stage(own.rid, me, registers))
         return own
 
-    def _tally(self, owners: Collection[NodeId]) -> Tally:
-        tally = Tally(self._staging.rids.next(), self.wake, list(owners))
+    def _tally(self, owners: Collection[NodeId]) -> StepVotes:
+        tally = StepVotes(self._staging.rids.next(), self.wake, list(owners))
         self._staging.tallies[tally.rid] = tally
         self._tallies.append(tally)
         return tally
@@ -389,7 +389,7 @@ class StagedCommit:
     def _advance(self, rid: int, owner: NodeId, bits: int) -> AdvanceRegisters:
         return AdvanceRegisters(*self._head(rid, owner), with_bits(self.ballot, bits))
 
-    def _note_stragglers(self, votes: Tally) -> None:
+    def _note_stragglers(self, votes: StepVotes) -> None:
         late = self._staging.late
         late.difference_update(votes.agreed)
         late.update(votes.waiting)

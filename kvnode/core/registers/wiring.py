@@ -15,7 +15,7 @@ from kvnode.core.registers.recovery.holes import Holes
 from kvnode.core.registers.recovery.rejoin import Rejoin
 from kvnode.core.registers.remote import Forward
 from kvnode.core.registers.repair import RegisterRepair
-from kvnode.core.registers.staging import Staging
+from kvnode.core.registers.staging import StagedCommits
 from kvnode.core.registers.waiting import Settle
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.dispatch import Handled, from_node
@@ -69,7 +69,7 @@ class Registering:
         )
         proposer = self.proposer
         self.acceptor = proposer.acceptor
-        self.staging = Staging(local, proposer)
+        self.staging = StagedCommits(local, proposer)
         self.intake = Intake(local, self.proposer, to_eventual)
         self.reaper = RegisterReaper(
             local,

@@ -5,9 +5,13 @@ on disk: if it dies, whoever meets one of its intents finishes or aborts the tra
 
 locking.py       the protocol of writes: hold, commit, release. Read this first
 commit.py        one batch: evaluate, validate, commit
+oneround.py      a commit in one round, and the decision on one that did not finish
 plan.py          what a batch would answer and write, on guesses
+guesses.py       guesses for the keys of other nodes
+slices.py        long evaluations, a slice in each turn
 queue.py         transactions that share a key wait for each other, and run as one batch
 pending.py       a transaction in that queue
+bundles.py       plain commands that enter it together
 forwarding.py    contended transactions go to one node
 receipts.py      what has become of a forwarded transaction
 moment.py        the one time at which the steps of a transaction are carried out

@@ -9,6 +9,7 @@ message, no time.
     restored.py    the rows that a restore makes of a backup
     scratch.py     sorted rows that may outgrow memory
     consensus.py   a register, its ballots, and how a proposer counts votes
+    witnesses.py   who has accepted a staged transaction, by the last bits of its ballot
     marks.py       what a register is to the hash tree
     store.py       the port that every storage engine serves
     damage.py      what a store reports about damage

@@ -1,6 +1,6 @@
 """The last bits of a staged transaction's ballot, which say who has accepted it.
 
-Promises: copies give the same ballot in whatever order they are merged, and a copy of a copy is no
+Promises: copies give the same ballot in whatever order they are merged. Never: counts a copy as a
 further witness. See docs/internals/one-round-commit.md "Witnesses".
 """
 

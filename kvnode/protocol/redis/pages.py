@@ -170,8 +170,7 @@ def is_readable_while_locked(key: bytes, version: Version) -> bool:
     if key.startswith(PAGES_HEADER):
         return True
     is_head = kind_of(version.meta) in HEAD_KINDS
-    intent = version.intent
-    return is_head and intent is not None and intent.first == key and not intent.staged
+    return is_head and version.intent is not None and version.intent.first == key
 
 
 def size_in(head: bytes) -> int:

@@ -28,7 +28,7 @@ def test_what_a_crash_leaves_is_a_beginning_of_what_was_sent(documents) -> None:
         world.run(1_000)
         ask(world, "n1", "SET latest 0")
         send(world.node("n1").door.connect(), *(f"SET {key} text" for key in keys), "SET latest 1")
-        world.run(2 + 4 * seed)
+        world.run(4 * seed)
         world.crash("n1")
         world.run(1_000)
 

@@ -132,8 +132,12 @@ def test_a_weak_read_needs_one_owner_at_any_node(mode) -> None:
         assert "CLUSTERDOWN" in str(ask(world, via, READ))
 
 
-@pytest.mark.parametrize("committed", [False, True])
-def test_a_weak_read_is_served_if_the_majority_is_lost_in_the_middle_of_a_write(committed) -> None:
+@pytest.mark.parametrize(("staged", "committed"), [(True, False), (False, False), (False, True)])
+def test_a_weak_read_is_served_if_the_majority_is_lost_in_the_middle_of_a_write(
+    request, staged, committed
+):
+    if not staged:
+        request.getfixturevalue("locks_only")
     world = with_queue(5)
     last, writer, _ = world.owners("q")
     copies = Copies(world.node(last).local, None)
@@ -276,6 +280,7 @@ def test_a_restore_brings_back_a_collection_that_was_collected() -> None:
 
 def test_an_older_backup_is_asked_to_upgrade() -> None:
     world = with_queue()
+    world.run(config.FENCE_MS)  # as between two attempts of kvctl
     world.ask("n1", OpenSnapshot(1, 7, 250))
     assert "upgrade kvctl" in str(world.ask("n1", ReadSnapshot(2, 7, b"")))
 
