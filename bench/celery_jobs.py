@@ -77,9 +77,9 @@ def measure(application: Application, library: str, pids: list[int]) -> dict[str
 
 def one_run(source: Path | None) -> dict[str, float]:
     """Each library on new nodes of this checkout; without one, on a new Redis."""
-    figures = {}
+    figures: dict[str, float] = {}
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
-        home, pids = Path(folder), []
+        home, pids = Path(folder), list[int]()
         if source is None:
             url = stack.enter_context(one_redis(home))
         else:

@@ -4,26 +4,16 @@ from __future__ import annotations
 
 import os
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from random import Random
-from threading import Event
 
 import pytest
-import redis
-from redis.backoff import NoBackoff
-from redis.retry import Retry
 
 from kvctl.backup.file import open_backup
 from tests.conftest import eventually
-from tests.suites.servers import HOST, Nodes
+from tests.harness.live.workers import clients
+from tests.suites.servers import Nodes
 
 KILLS = int(os.environ.get("ACCOUNT_KILLS", "2"))
 ACCOUNTS = [f"account:{number}" for number in range(8)]
-
-
-def door(port):
-    return redis.Redis(HOST, port, socket_timeout=60, retry=Retry(NoBackoff(), 0))
 
 
 def transfer(client, rng):
@@ -34,31 +24,6 @@ def transfer(client, rng):
 
 def total(client, rng=None):
     return sum(int(balance or 0) for balance in client.mget("hot", *ACCOUNTS)[1:])
-
-
-@contextmanager
-def clients(ports, operation):
-    """One client at each port repeats an operation. Yields their replies, and their errors."""
-    replies, errors, over = [], [], Event()
-
-    def repeat(number):
-        with door(ports[number]) as client:
-            rng = Random(number)
-            while not over.is_set():
-                try:
-                    replies.append(operation(client, rng))
-                except redis.RedisError as error:
-                    errors.append(error)
-                    over.wait(0.2)
-
-    with ThreadPoolExecutor(len(ports)) as pool:
-        running = [pool.submit(repeat, number) for number in range(len(ports))]
-        try:
-            yield replies, errors
-        finally:
-            over.set()
-        for each in running:
-            each.result()
 
 
 def go_on(counts, totals):

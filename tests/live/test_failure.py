@@ -152,11 +152,9 @@ def test_a_stale_copy_is_mended_by_a_read(tmp_path: Path) -> None:
         cluster.start("n3")
         cluster.wait_up()
         client.admin.ask_each(lambda rid, _: PauseRepair(rid, paused=True))
-        cluster.wait_up(
-            sure=True
-        )  # until its peers vouch for its disk, n3 repairs nothing that it reads
         found = reports(client)["n3"].keys  # by an exchange of its own, before it was told to pause
-        all_there(client, pairs, r="all")
+        # n3 itself repairs nothing that it reads until its peers have vouched for its disk.
+        all_there(client, pairs, r="all", via="n1")
         until(lambda: reports(client)["n3"].keys == len(pairs), "n3 has them all")
         assert found < len(pairs)
         assert (

@@ -17,8 +17,9 @@ from kvnode.protocol.codec import MEMBER_PROTOCOL
 from kvnode.protocol.reports import NodeReport
 from kvnode.shell.disk.format import FORMAT
 from tests.conftest import Kvctl, Ran, eventually
-from tests.ops.builds import TODAY, Build, later, released
-from tools.live.procs import START_S, Cluster
+from tests.harness.live.workers import clients, door
+from tests.ops.builds import LAST_RELEASE, TODAY, Build, later, released
+from tools.live.procs import START_S, Cluster, free_ports
 
 MODES = ("eventual", "quorum", "strong")
 PATIENCE_S = 30
@@ -31,6 +32,12 @@ class Fleet(Cluster):
     def __init__(self, home: Path, kvctl: Kvctl) -> None:
         super().__init__(home, 3, "-q", "16")
         self._kvctl = kvctl
+        self.redis_ports = {}
+
+    def start(self, name, *, wrap=()):
+        if name in self.redis_ports:
+            wrap = (*wrap, f"KVNODE_REDIS=127.0.0.1:{self.redis_ports[name]}")
+        super().start(name, wrap=wrap)
 
     def kvctl(self, line: str) -> Ran:
         return self._kvctl(*line.split(), "--connect", self.endpoints, "-o", "json")
@@ -158,6 +165,42 @@ def test_an_earlier_release_is_upgraded_node_by_node_under_load(
             return
         assert fleet.processes["n1"].wait(START_S) == 1
         assert f"has format {FORMAT}, this kvnode reads format {data_format}" in fleet.log("n1")
+
+
+ADD = "local id = redis.call('incr', 'id') redis.call('set', 'job:' .. id, 1) redis.call('lpush', KEYS[1], id)"
+TAKE = "local id = redis.call('rpoplpush', KEYS[1], KEYS[2]) return {id, redis.call('del', 'job:' .. id)}"
+
+
+def test_the_last_release_is_upgraded_under_queue_workers(tmp_path, kvctl):
+    """Each node has a worker. No job is lost, taken twice or half stored."""
+    old = released(tmp_path / "old", LAST_RELEASE)
+    if old is None:
+        pytest.skip("needs the history of the repository")
+
+    def job(client, _):
+        client.eval(ADD, 1, "waiting")
+        return client.eval(TAKE, 2, "waiting", "done")
+
+    def more():
+        goal = len(taken) + 10
+        assert eventually(lambda: len(taken) >= goal, START_S), errors
+
+    with closing(Fleet(tmp_path, kvctl)) as fleet:
+        ports = fleet.redis_ports = dict(zip(fleet.names, free_ports(3), strict=True))
+        fleet.found(old)
+        with clients([*ports.values()], job) as (taken, errors):
+            for name in fleet.names:
+                more()
+                fleet.install(name, TODAY)
+            fleet.wait_for(MEMBER_PROTOCOL, TODAY, TODAY, TODAY)
+            assert eventually(
+                lambda: total(fleet.reports(), "transactions_in_one_round") > 20, START_S
+            )
+        with door(ports["n1"]) as client:
+            waiting, done = client.lrange("waiting", 0, -1), client.lrange("done", 0, -1)
+            assert sorted(map(int, waiting + done)) == list(range(1, int(client.get("id")) + 1))
+            assert set(client.keys("job:*")) == {b"job:" + each for each in waiting}
+    assert sorted(taken) == sorted([each, 1] for each in done), errors
 
 
 def test_two_releases_are_rolled_out_under_load_and_no_request_fails(
