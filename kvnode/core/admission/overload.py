@@ -28,6 +28,7 @@ from kvnode import config
 from kvnode.core.requests.writer import Writer
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Error, Failed, Get, Put
+from kvnode.protocol.requests import TOO_BUSY
 from kvnode.protocol.types import Address, Millis
 
 
@@ -116,14 +117,13 @@ class Overload:
         local = self._local
         local.counters["refused_overloaded"] += 1
         tried = type(ask) is Put and ask.retry  # this try left no trace, but one before it may have
-        text = "there is too much to do here for this request"
         local.outbox.send(
             client,
             Failed(
                 rid=ask.rid,
                 epoch=local.routes.epoch,
                 error=Error.OVERLOADED,
-                message=text,
+                message=TOO_BUSY,
                 hint="",
                 maybe_applied=tried,
             ),

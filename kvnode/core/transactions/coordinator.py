@@ -294,7 +294,7 @@ class Transactions:
 
     def _transact(
         self, client: Address, ask: Transact, keys: list[bytes], deadline: Millis
-    ) -> Steps[None]:
+    ) -> Coroutine[None]:
         local = self._local
         timeout = max(1, int(deadline - local.now))
         functions = {step.function for step in ask.steps}
@@ -315,10 +315,10 @@ class Transactions:
             return answer(reply_of(done))
         return self._commit(client, ask, keys)
 
-    def _read(self, client: Address, ask: Transact, deadline: Millis) -> Steps[None]:
+    def _read(self, client: Address, ask: Transact, deadline: Millis) -> Coroutine[None]:
         """Carry out a transaction that only reads."""
         answer = partial(self._after_first_try, client, ask)
-        snapshots = Snapshots(self._local, self._rids, deadline)
+        snapshots = Snapshots(self._local, self.tasks, deadline)
         if ask.pipelined and not ask.watched:
             return answer((yield from snapshots.in_order(ask)))
         while (result := (yield from snapshots.at_one_moment(ask, ask.keys))) is CHANGING:
@@ -408,8 +408,8 @@ class Transactions:
     ) -> None:
         """Send what `shown` makes of a page of a scan, once its locked rows are read anew."""
 
-        def steps() -> Steps[None]:
-            result = yield from Snapshots(self._local, self._rids, deadline).settled(page, locked)
+        def steps() -> Coroutine[None]:
+            result = yield from Snapshots(self._local, self.tasks, deadline).settled(page, locked)
             reply = replace(result, rid=page.rid) if isinstance(result, Failed) else shown(result)
             self._local.outbox.ack(client, reply)
 

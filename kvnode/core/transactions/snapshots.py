@@ -7,7 +7,7 @@ apart than the life of a ballot: a key may have come, gone and been reaped in be
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -18,11 +18,11 @@ from kvnode.core.functions.registry import Functions
 from kvnode.core.functions.replies import Replies
 from kvnode.core.functions.stored import content_of, newest_of
 from kvnode.core.state.local import Local
-from kvnode.core.state.questions import Asker
-from kvnode.core.tasks.scheduler import Steps
+from kvnode.core.tasks.scheduler import Coroutine, Tasks
 from kvnode.core.transactions.moment import moment_of
 from kvnode.core.values.versions import with_register
 from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
+from kvnode.protocol.requests import TOO_BUSY
 from kvnode.protocol.transactions import KEYS_CHANGING, KeyStep, Transact
 from kvnode.protocol.types import (
     DEFAULT,
@@ -45,9 +45,11 @@ CHANGING = Failed(0, 0, Error.OVERLOADED, KEYS_CHANGING)
 class Snapshots:
     """The readings of one request."""
 
-    def __init__(self, local: Local, rids: Asker, deadline: Millis) -> None:
+    def __init__(self, local: Local, tasks: Tasks, deadline: Millis) -> None:
         self._local = local
-        self._rids = rids
+        self._tasks = tasks
+        self._rids = tasks.rids
+        self._has_begun = False
         self._deadline = deadline
         self.unlockable: Reply = None
         """After `CHANGING`: the replies by the last reading, if it had a key of mode `eventual`. Such a
@@ -55,21 +57,38 @@ class Snapshots:
         self._eventual: set[bytes] = set()
         """The keys that the last reading has read in mode `eventual`."""
 
-    def _read(self, keys: Iterable[bytes], *, follow: bool = True) -> Steps[Reading | Failed]:
-        left = max(1, int(self._deadline - self._local.now))
-        asks = [Get(self._rids.next(), key, DEFAULT, STRONG, left, follow=follow) for key in keys]
+    def _read(self, keys: Collection[bytes], *, follow: bool = True) -> Coroutine[Reading | Failed]:
+        """Once a key has been read, those that a busy node refuses are asked for again."""
         reading: Reading = {}
         self._eventual.clear()
-        for ask, answer in zip(asks, (yield asks), strict=True):
-            if isinstance(answer, Failed):
-                return replace(answer, maybe_applied=False)
-            assert isinstance(answer, Got)
-            reading[ask.key] = answer.record
-            if answer.record and not answer.register:
-                self._eventual.add(ask.key)
+        while keys:
+            left = max(1, int(self._deadline - self._local.now))
+            asks = [Get(self._rids.next(), k, DEFAULT, STRONG, left, follow=follow) for k in keys]
+            refused: dict[bytes, Failed] = {}
+            for ask, answer in zip(asks, (yield asks), strict=True):
+                if isinstance(answer, Failed):
+                    if answer.message != TOO_BUSY:
+                        return replace(answer, maybe_applied=False)
+                    refused[ask.key] = answer
+                    continue
+                assert isinstance(answer, Got)
+                reading[ask.key] = answer.record
+                if answer.record and not answer.register:
+                    self._eventual.add(ask.key)
+            self._has_begun |= bool(reading)
+            if refused:
+                if not self._may_ask_again(reading):
+                    return next(iter(refused.values()))
+                yield self._tasks.sleep(config.INBOX_MS)
+            keys = refused
         return reading if self._local.now < self._deadline else CHANGING
 
-    def at_one_moment(self, ask: Transact, keys: list[bytes]) -> Steps[Reply | Failed]:
+    def _may_ask_again(self, reading: Reading) -> bool:
+        has_time = self._local.now + 2 * config.INBOX_MS < self._deadline
+        has_room = sum(map(len, reading.values())) <= self._local.settings.max_transaction_bytes
+        return self._has_begun and has_time and has_room
+
+    def at_one_moment(self, ask: Transact, keys: list[bytes]) -> Coroutine[Reply | Failed]:
         """The replies of steps that only read; null if a watched key has changed; `CHANGING` if no
         two readings were equal.
         """
@@ -93,7 +112,7 @@ class Snapshots:
             earlier = reading
         return CHANGING
 
-    def in_order(self, ask: Transact) -> Steps[Reply | Failed]:
+    def in_order(self, ask: Transact) -> Coroutine[Reply | Failed]:
         """The replies of reads that need only follow each other. Those up to the first changed key
         count between two readings, that one in the second, and the rest is read again.
         """
@@ -120,7 +139,7 @@ class Snapshots:
             earlier = reading
         return replies.take()
 
-    def settled(self, page: Scanned, locked: Mapping[bytes, Record]) -> Steps[Scanned | Failed]:
+    def settled(self, page: Scanned, locked: Mapping[bytes, Record]) -> Coroutine[Scanned | Failed]:
         """A page of a scan whose locked rows show what their transactions have left.
 
         locked: key -> the versions of other modes beside its register.

@@ -7,6 +7,7 @@ from collections import Counter
 import pytest
 
 from kvnode import config
+from kvnode.core.admission.overload import Overload
 from kvnode.core.transactions.plan import content_in_record
 from kvnode.core.values.consensus import decode_register
 from kvnode.protocol import messages as m
@@ -329,3 +330,27 @@ def test_a_limit_that_only_a_wrong_guess_exceeds_fails_nothing(monkeypatch):
     SimLua(world)
     script = "return(redis.call('get',KEYS[1])or(redis.call('mget','x','y','z')))"
     assert ask(world, "n1", f"EVAL {script} 1 b") == [b"5"]
+
+
+@pytest.mark.parametrize("busy_ms", [300, 60_000])
+def test_a_read_that_has_begun_outlasts_a_short_overload(monkeypatch, busy_ms) -> None:
+    def admits(overload, client, request):
+        if request.key == b"b" and world.now_ms < until:
+            overload.refuse(client, request)
+            return False
+        return True
+
+    monkeypatch.setattr(Overload, "on_tick", lambda self, _: setattr(self, "pressed", True))
+    monkeypatch.setattr(Overload, "check_invariants", lambda _: None)
+    monkeypatch.setattr(Overload, "admits", admits)
+    monkeypatch.setattr(config, "HURRIED_MS", 10**6)  # a get for each key, as for locked ones
+    until = 0
+    world = World(1, nodes=5)
+    world.run(1_000)
+    ask(world, "n1", "MSET a 1 b 2 c 3")
+    world.run(200)
+    until = world.now_ms + busy_ms
+
+    (reply,) = ask(world, "n1", "MGET a b c")
+
+    assert reply == [b"1", b"2", b"3"] if busy_ms == 300 else "TRYAGAIN" in str(reply)
