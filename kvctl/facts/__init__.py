@@ -7,6 +7,7 @@ rules.py         the rules of `kvctl check`
 diagnosis/       the rules that judge the nodes' history: `kvctl diagnose`, and the notes of `check`
 evidence.py      the measurements that a finding rests on
 advice.py        what to do next where kvctl did not start the nodes
+unsupported.py   the note about unsupported Redis commands
 thresholds.py    from where on a figure deserves a warning; the console uses them, too
 conditions.py    the conditions of `kvctl wait`
 shape.py         members, moves and how far they are; what a plan costs

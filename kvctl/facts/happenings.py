@@ -90,6 +90,7 @@ KIND_LEVELS = dict.fromkeys(
     (
         "overloaded",
         "oversized",
+        "unsupported",
         "unread",
         "connections",
         "script",

@@ -165,3 +165,9 @@ RDB_PART_BYTES = 256 * 1024
 PAYLOAD_BYTES_MAX, PAYLOAD_ELEMENTS_MAX = 8 * 1024 * 1024, 100_000
 """The largest value of DUMP and RESTORE, after decompression: one turn converts it. More is refused.
 Groups, consumers and pending entries count as elements."""
+
+UNSUPPORTED_KEPT = 32
+"""Unsupported commands that a node remembers. The one that came longest ago makes room."""
+
+UNSUPPORTED_LOG_MS, UNSUPPORTED_LATELY_MS = 600_000, 3_600_000
+"""How often the log names one of them at most, and how long reports list it."""

@@ -719,6 +719,7 @@ class Node:
             branch=routes.ring.branch,
             annotations=self.shaping.annotations.entries,
             caches=self._evictor.views(),
+            unsupported=self._local.unsupported.views(),
             faults=self.fault_desk.faults,
             writable=report.writable and not standing.restoring,
             problem=standing.refusal or report.problem,

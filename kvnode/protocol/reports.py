@@ -204,6 +204,16 @@ class DoorView(Struct, frozen=True, array_like=True, gc=False):
     """Commands a second, lately."""
 
 
+class UnsupportedView(Struct, frozen=True, array_like=True, gc=False):
+    """A Redis command that a node has refused as unsupported."""
+
+    command: Text
+    client: Text
+    """Who has sent it last."""
+    count: int
+    last_ms: int
+
+
 class OversizedView(Struct, frozen=True, array_like=True, gc=False):
     """Writes of Redis and memcached clients that a node has refused for their size."""
 
@@ -336,6 +346,7 @@ class NodeReport(Struct, frozen=True, array_like=True, gc=False):
     annotations: Annotations | None = None
     """Null if this node, or the one that passed the report on, is older than 0.5.0."""
     caches: tuple[CacheView, ...] = ()
+    unsupported: tuple[UnsupportedView, ...] = ()
 
     @property
     def live_rows(self) -> int:

@@ -46,7 +46,8 @@ EVENT_LEVELS = (
     (
         logging.WARNING,
         re.compile(
-            r"(oversized|script|stall|unread|unreadable):|votes: an operator|disk: the disk is full"
+            r"(oversized|script|stall|unread|unreadable|unsupported):"
+            r"|votes: an operator|disk: the disk is full"
         ),
     ),
 )

@@ -283,7 +283,7 @@ def open_doors(
     http = HttpDoor(node.id.encode(), (security.key.cluster_secret or b"") if security else b"")
     spoken: dict[str, Callable[[int], Connection]] = {
         "redis": lambda number: redis(
-            number, guide.better, mode, scripts, about.census, about.budget_of
+            number, guide.better, mode, scripts, about.census, about.budget_of, about.errors
         ),
         "memcached": lambda number: memcached(
             number, doors.tally, limit, doors.oversized, node.local.caches
@@ -300,6 +300,9 @@ def open_doors(
         processor=lambda: os.times()[:2],
         sleep=time.sleep if allow_faults else None,
         slow=node.local.activity.slow,
+    )
+    about.errors.on_unsupported = lambda command, number: node.local.unsupported.note(
+        command, ClientId(MARK + b"%d" % number)
     )
     about.budget_of = node.local.caches.budget_of
     rng = random.Random(secrets.randbits(64))

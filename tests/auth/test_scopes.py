@@ -61,6 +61,7 @@ def passes(message):
         (b"PSUBSCRIBE shop:*", b"PSUBSCRIBE shop*"),
         (b"PUBSUB CHANNELS shop:*", b"PUBSUB CHANNELS"),
         (b"INFO", b"INFO server KeySpace"),
+        (b"INFO stats", b"INFO errorstats"),
         (b"CLIENT INFO", b"SLOWLOG GET"),
     ],
 )
@@ -91,6 +92,14 @@ def test_no_redis_command_reaches_data_from_a_database_outside_the_scope():
         asked = {type(question).__name__ for _, question in connection.take().questions}
         assert connection.lone is None, name
         assert asked <= {"Ask", "CountSubscribers"} or name == "script|load", name
+
+
+def test_an_unsupported_command_is_reported_only_after_a_login():
+    reported = []
+    for connection in (redis_as(None), redis_as(Role.ADMIN, guard_of())):
+        connection._errors.on_unsupported = lambda name, _: reported.append(name)
+        say(connection, b"PFADD k v")
+    assert reported == ["PFADD"]
 
 
 def test_a_list_of_gets_is_checked_too():

@@ -83,6 +83,7 @@ def _findings(
     """
     from kvctl.facts.health import silent
     from kvctl.facts.rules import findings
+    from kvctl.facts.unsupported import unsupported_notes
     from kvctl.operate.diagnose import diagnose
     from kvctl.operate.modes import check_modes
 
@@ -91,7 +92,10 @@ def _findings(
     local = local_cluster(ctl) is not None
     found = [*findings(cluster, ended_nodes(ctl), local=local), check_modes(client)]
     skipped = [] if ask_all else silent(cluster)
-    return found, diagnose(client, since_s, until_ms=until_ms, silent=skipped, local=local)
+    diagnosis = diagnose(client, since_s, until_ms=until_ms, silent=skipped, local=local)
+    if until_ms is None:
+        diagnosis.notes.extend(unsupported_notes(filter(None, cluster.reports)))
+    return found, diagnosis
 
 
 def diagnose(

@@ -93,6 +93,8 @@ class ScriptResult(Struct, array_like=True, gc=False):
     pages_read: int = 0
     unused_keys: tuple[bytes, ...] = ()
     """Keys of the job that no script or command has looked at."""
+    unsupported: tuple[tuple[int, str], ...] = ()
+    """The unsupported commands that scripts have called, each with the place of its transaction."""
 
 
 _encode = msgspec.msgpack.Encoder().encode

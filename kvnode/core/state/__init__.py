@@ -14,6 +14,7 @@ unsynced.py    asserts that no vote leaves before it is durable
 modes.py       whether a key has mode `strong` or `eventual`, by what is held of it
 room.py        which copies a node with a full disk still takes
 sizes.py       the size limit of a put, after that limit was lowered
+unsupported.py the Redis commands that clients have sent in vain
 pagedkeys.py   which keys have large collections, as a hint
 damage.py      the damaged rows that were met, and the proof of which version one was
 floors.py      below which ballot a partition takes nothing for a register that is not there

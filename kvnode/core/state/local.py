@@ -34,6 +34,7 @@ from kvnode.core.state.promises import Promises
 from kvnode.core.state.questions import RANDOM_BITS, Questions
 from kvnode.core.state.routes import Routes
 from kvnode.core.state.standing import Standing
+from kvnode.core.state.unsupported import UnsupportedCommands
 from kvnode.core.values.clock import HybridClock
 from kvnode.core.values.store import Store
 from kvnode.protocol.codec import MEMBER_PROTOCOL
@@ -94,6 +95,7 @@ class Local:
         "steady",
         "store",
         "turns",
+        "unsupported",
         "waiting_since",
     )
 
@@ -143,6 +145,11 @@ class Local:
         self.events = EventLog(me)
         self.counters: Counter[str] = Counters()
         self.activity = Activity(self, functions.reads, settings.slow_request_ms)
+        self.unsupported = UnsupportedCommands(
+            lambda: self.wall,
+            lambda client, rid: self.activity.directory.identify(client, rid)[0],
+            self.event,
+        )
         self.requests = RequestCounts()
         self.latency = Histogram()
         self.turns = Histogram()
@@ -247,6 +254,7 @@ class Local:
         self.outbox.check_invariants()
         self.budget.check_invariants()
         self.paged_keys.check_invariants()
+        self.unsupported.check_invariants()
         self.promises.check_invariants()
         self.standing.check_invariants()
 

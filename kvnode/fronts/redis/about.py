@@ -18,6 +18,7 @@ from kvnode.fronts.common.connection import Guests, Visitor
 from kvnode.fronts.redis.answers import REDIS_VERSION, BudgetOf, eviction_policy, no_budget
 from kvnode.fronts.redis.census import Census
 from kvnode.fronts.redis.cluster import Guide
+from kvnode.fronts.redis.errorstats import ErrorStats
 from kvnode.fronts.redis.functions.numbers import real
 from kvnode.fronts.redis.resp import Verbatim
 from kvnode.fronts.redis.slowlog import slowlog
@@ -68,6 +69,7 @@ class About:
         self.census = Census(lambda: clock() // 1000)
         self._report, self._ring = report, ring
         self._guests, self._clock = guests, clock
+        self.errors = ErrorStats()
         self._guide = guide
         self.budget_of: BudgetOf = no_budget
         self._slow = deque() if slow is None else slow
@@ -96,6 +98,7 @@ class About:
                 )
             case b"CONFIG", (b"RESETSTAT",):
                 self._forgotten = self._totals(self._report())
+                self.errors.counts.clear()
                 return OK
             case b"CLIENT", (b"INFO" | b"LIST" as which, *words):
                 filters = words if which == b"LIST" else [b"ID", b"%d" % number]
@@ -195,6 +198,7 @@ class About:
                 "connected_slaves": min(self._ring().n - 1, self._guide.peers_up),
             },
             "CPU": {"used_cpu_sys": f"{system:.6f}", "used_cpu_user": f"{user:.6f}"},
+            "Errorstats": self.errors.rows(report.unsupported),
             "Cluster": {"cluster_enabled": int(self._settings.redis_cluster_enabled)},
             "Keyspace": self.census.rows(),
         }

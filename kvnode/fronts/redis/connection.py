@@ -41,13 +41,15 @@ from kvnode.fronts.redis import answers, blocking, databases, pubsub, scans, xre
 from kvnode.fronts.redis import commands as described
 from kvnode.fronts.redis.census import Census
 from kvnode.fronts.redis.commands import TOP, Spec, help_of, look_up
+from kvnode.fronts.redis.errorstats import ErrorStats
 from kvnode.fronts.redis.functions.declared import FUNCTIONS, LOOKUPS
 from kvnode.fronts.redis.keyed import PLAIN, in_mode, request_of
 from kvnode.fronts.redis.modes import mode_in
 from kvnode.fronts.redis.resp import NULL_ARRAY, Command, Requests, pack, pack_pushes
 from kvnode.fronts.redis.scripts.requests import EVALSHA, ScriptCache, pack_only
 from kvnode.fronts.redis.table import ON_KEYS, Handler, code_in
-from kvnode.fronts.redis.transaction import transaction
+from kvnode.fronts.redis.transaction import NOT_ON_KEYS, transaction
+from kvnode.fronts.redis.unsupported import reported_name
 from kvnode.protocol.counts import UNKNOWN_COMMAND
 from kvnode.protocol.notifications import Push, Topic, Unsubscribe
 from kvnode.protocol.redis.databases import MARK, stored_key
@@ -113,6 +115,8 @@ ORDERS = {b"connection": True, b"keys": False}
 class RedisConnection(Connection):
     """The state that Redis keeps for a client, and the commands that change it."""
 
+    __slots__ = ("_errors",)
+
     functions = FUNCTIONS
     lookups = LOOKUPS
     error_marks = frozenset(b"-")
@@ -125,9 +129,10 @@ class RedisConnection(Connection):
         scripts: ScriptCache | None = None,
         census: Census | None = None,
         budget_of: answers.BudgetOf = answers.no_budget,
+        errors: ErrorStats | None = None,
     ) -> None:
         """`better` knows which node serves a slot better than this one. `mode` is the one to begin in.
-        `scripts` and `census` are those of the node.
+        `scripts`, `census` and `errors` are those of the node.
         """
         super().__init__(number)
         self._pipeline.bars_writes = True
@@ -136,6 +141,7 @@ class RedisConnection(Connection):
         self._first_mode = mode
         self._better = better
         self._census = census
+        self._errors = errors or ErrorStats()
         self._alone = False
         """Whether the command that is being accepted is the only one of this connection."""
         self._deferred: list[Command] | None = None
@@ -196,7 +202,13 @@ class RedisConnection(Connection):
         """Count an error by its first word. A script may have chosen that, so it is not kept as it is."""
         word = reply[1:32].partition(b" ")[0].rstrip()
         if reply and word != b"MOVED":
-            self.usage.errors[word.decode() if word in ERROR_WORDS else OTHER_ERROR] += 1
+            kind = word.decode() if word in ERROR_WORDS else OTHER_ERROR
+            self.usage.errors[kind] += 1
+            self._errors.counts[kind] += 1
+
+    def _report_unsupported(self, name: str) -> None:
+        if name:
+            self._errors.on_unsupported(name, self.number)
 
     def receive_alone(self, data: bytes) -> None:
         """The same, but a single command on one key may become `lone`, and so may any number of GETs,
@@ -292,6 +304,7 @@ class RedisConnection(Connection):
             if command[0].lower() in answers.HTTP:
                 self._closing = True
                 return
+            self._report_unsupported(reported_name(command))
             self._spoilt = True
             request: Request = Known(spec)
         elif spec.handler is Handler.SUBSCRIPTION:
@@ -466,6 +479,11 @@ class RedisConnection(Connection):
 
     def _own_name(self, args: Args) -> Request:
         return Known(self.name or None)
+
+    def _tracking(self, args: Args) -> Request:
+        if args[0].upper() == b"ON":
+            self._report_unsupported("CLIENT TRACKING")
+        return answers.tracking(args)
 
     def _set_name(self, args: Args) -> Request:
         answers.check_name(args[0], "Client names")
@@ -652,8 +670,16 @@ class RedisConnection(Connection):
     def _after_exec(self, queue: list[tuple[Spec, Command]], db: int, reply: Reply) -> Request:
         if type(reply) is not Problem:
             return Known(reply)
+        if reply is NOT_ON_KEYS:
+            self._report_keyless(queue)
         keys = [stored_key(db, key) for spec, command in queue for key in spec.keys(command)]
         return self._bar(keys, reply)
+
+    def _report_keyless(self, queue: list[tuple[Spec, Command]]) -> None:
+        for spec, _ in queue:
+            on_all_keys = spec.handler is Handler.DATABASE and not spec.has_keys
+            if on_all_keys or spec.name.startswith("pubsub|"):
+                self._report_unsupported(f"{spec.title} in a transaction")
 
     def _state(self) -> list[Any]:
         """What a queued command may change of this connection."""

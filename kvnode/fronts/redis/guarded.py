@@ -24,6 +24,7 @@ from kvnode.fronts.redis.resp import Command
 from kvnode.fronts.redis.scopes import command_in_scope, without_keyspace
 from kvnode.fronts.redis.scripts.requests import with_channels
 from kvnode.fronts.redis.table import SPECS
+from kvnode.fronts.redis.unsupported import reported_name
 
 COMMAND_ROLES = {name: Role[spec.role.upper()] for name, spec in SPECS.items()}
 """A subcommand stands behind its command and a bar."""
@@ -105,6 +106,7 @@ class GuardedRedis(RedisConnection, Guarded):
             return NO_AUTH
         spec = look_up(command)
         if not isinstance(spec, Spec):
+            self._report_unsupported(reported_name(command))
             return spec
         if self.login.permits(spec.name, partial(command_in_scope, spec, command, self.db)):
             return None

@@ -67,7 +67,7 @@ RULES: dict[str, ScopeRule] = {
     "copy": partial(_between_databases, databases.copy),
     "channel": _first_channel,
     "channels": _all_channels,
-    "info": lambda scope, args, db: b"keyspace" not in map(bytes.lower, args),
+    "info": lambda scope, args, db: {b"keyspace", b"errorstats"}.isdisjoint(map(bytes.lower, args)),
 }
 
 
@@ -80,7 +80,7 @@ def command_in_scope(spec: Spec, command: Args, db: int, scope: Scope) -> bool:
 
 
 def without_keyspace(command: list[bytes]) -> list[bytes]:
-    """An INFO that leaves out the sizes of the databases."""
+    """An INFO that leaves out the sizes of the databases, and the errors of other clients."""
     sections = set(map(bytes.lower, command[1:]))
     if sections and not sections & EVERYTHING:
         return command

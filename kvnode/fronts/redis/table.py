@@ -83,6 +83,11 @@ class Spec(NamedTuple):
         return len(command) == self.arity or len(command) >= -self.arity > 0
 
     @property
+    def title(self) -> str:
+        """Its name as the manual writes it."""
+        return self.name.upper().replace("|", " ")
+
+    @property
     def has_keys(self) -> bool:
         """Whether the command can name keys."""
         return bool(self.first) or "movablekeys" in self.flags
@@ -347,7 +352,7 @@ client|kill     -3 admin 0 0 0 admin -      about.tell              Closes conne
 client|no-evict  3 admin 0 0 0 read  any    answers.on_or_off       Accepted, and changes nothing
 client|no-touch  3 -     0 0 0 read  any    answers.on_or_off       Accepted, and changes nothing
 client|reply     3 -     0 0 0 read  any    connection._reply       Turns replies on or off
-client|tracking -3 -     0 0 0 read  any    answers.tracking        Accepts OFF only
+client|tracking -3 -     0 0 0 read  any    connection._tracking    Accepts OFF only
 client|getredir  2 -     0 0 0 read  any    answers.no_redirect     Always -1, because nothing is tracked
 
 server

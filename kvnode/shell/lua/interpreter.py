@@ -194,11 +194,14 @@ class Interpreter:
             if self._messages and type(replies) is Problem:
                 self._messages = tuple(each for each in self._messages if each[0] < first)
             first += len(steps)
+            shared.transaction += 1
             held |= changes
             changed.update(changes)
         result = shared.paging.result(packed, {} if shared.missing else changed)
         result.latest = self._latest
         result.messages = self._messages
+        if shared.unsupported:
+            result.unsupported = tuple(shared.unsupported)
         if shared.missing:
             result.missing_keys = tuple(shared.missing)
         elif len(job.contents) > 1:

@@ -23,7 +23,7 @@ from kvnode.fronts.redis.databases import SAME_OBJECT
 from kvnode.fronts.redis.functions.declared import FUNCTIONS
 from kvnode.fronts.redis.keyed import PLAIN, request_of
 from kvnode.fronts.redis.table import ON_KEYS, Handler
-from kvnode.fronts.redis.unsupported import allowed_in_scripts_of_redis
+from kvnode.fronts.redis.unsupported import allowed_in_scripts_of_redis, reported_name
 from kvnode.fronts.redis.xread import READS
 from kvnode.protocol.notifications import Publication, Topic, total_size_problem
 from kvnode.protocol.redis.databases import MARK, stored_key
@@ -48,6 +48,15 @@ class JobKeys:
         self.used: set[bytes] = set()
         self.calls_ahead = 0
         """The commands since the first one that lacked a key or a page, with that one."""
+        self.transaction = 0
+        """The place in the job of the one that runs."""
+        self.unsupported: dict[tuple[int, str], None] = {}
+        """The unsupported commands that scripts have called, each with that place."""
+
+    def note_unsupported(self, name: str) -> None:
+        """A script has called such a command. It may hide the error."""
+        if name and len(self.unsupported) < config.UNSUPPORTED_KEPT:
+            self.unsupported[self.transaction, name] = None
 
 
 class ScriptKeys:
@@ -89,6 +98,7 @@ class ScriptKeys:
         if isinstance(spec, Problem):
             if spec.text.startswith("ERR wrong number"):
                 return MISCOUNTED
+            self._shared.note_unsupported(reported_name(command))
             return Problem(UNKNOWN, aborts=allowed_in_scripts_of_redis(command[0]))
         if self.read_only and "write" in spec.flags:
             return READ_ONLY
@@ -103,8 +113,11 @@ class ScriptKeys:
                 return self._run(Fan((run,), lambda replies: replies[0]))
             case Fan() as fan:
                 return self._run(fan)
+            case _ if allowed_in_scripts_of_redis(command[0]):
+                self._shared.note_unsupported(spec.title)
+                return Problem(NOT_ALLOWED, aborts=True)
             case _:
-                return Problem(NOT_ALLOWED, aborts=allowed_in_scripts_of_redis(command[0]))
+                return Problem(NOT_ALLOWED)
 
     def _call_plain(self, name: bytes, key: bytes, args: Sequence[bytes]) -> Reply:
         """The short way for nearly all commands; `_run` would come to the same."""
