@@ -229,6 +229,10 @@ test-calm: setup
 test-tables: setup
 	$(BIN)/kvctl simulate --clients dynamodb --profile hostile --nodes 4 --seconds 2 --rate 14 --seed $(or $(FOR),1..1000)
 
+# 200 hostile seeds of workers in consumer groups (or FOR=FIRST..LAST): a second each.
+test-groups: setup
+	$(BIN)/kvctl simulate --clients groups --profile hostile --nodes 4 --seconds 3 --rate 16 --seed $(or $(FOR),1..200)
+
 # 200 seeds (or FOR=FIRST..LAST) of random keys in the console: five seconds each.
 test-console-seeds: setup
 	CONSOLE_SEEDS=$(or $(FOR),1..200) $(BIN)/pytest tests/console/test_monkey.py

@@ -15,6 +15,7 @@ from kvctl.console.text import values
 from kvctl.operate.changes import rename, replace_value
 from kvnode.shell.disk.directory import LOG
 from tests.conftest import Kvctl, eventually
+from tests.harness.fronts.groups import described
 from tests.suites.servers import HOST, Nodes
 
 JOBS = [b"%04d" % n * 250 for n in range(1_200)]
@@ -32,7 +33,7 @@ def nodes(tmp_path_factory) -> Iterator[Nodes]:
 
 @pytest.fixture
 def door(nodes) -> Iterator[redis.Redis]:
-    """The cluster has a list and a sorted set of more than 1 MB, a hash of less, and a stream."""
+    """The cluster has a list and a sorted set of more than 1 MB, a hash of less, and a stream with a group."""
     with redis.Redis(HOST, nodes.ports("redis")[0], socket_timeout=60) as door:
         door.flushall()
         door.rpush("list", *JOBS)
@@ -41,6 +42,9 @@ def door(nodes) -> Iterator[redis.Redis]:
         door.hset("hash", mapping=dict(enumerate(JOBS[:40])))
         for number, job in enumerate(JOBS[:20], 1):
             door.xadd("stream", {"job": job}, id=number)
+        door.xgroup_create("stream", "workers", 0)
+        door.xreadgroup("workers", "ann", {"stream": ">"})
+        door.xack("stream", "workers", 3)
         door.xdel("stream", 20)
         yield door
 
@@ -55,7 +59,7 @@ def client(nodes) -> Iterator[Client]:
 def everything(door: redis.Redis) -> list:
     zset = door.zrange("zset", 0, -1, withscores=True)
     times = door.pexpiretime("list"), door.ttl("zset")
-    lists = door.lrange("list", 0, -1), door.xrange("stream")
+    lists = door.lrange("list", 0, -1), described(door.execute_command, "stream")
     return [sorted(door.keys()), *lists, zset, list(door.hgetall("hash").items()), times]
 
 

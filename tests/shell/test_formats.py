@@ -14,13 +14,18 @@ import msgspec
 import pytest
 
 from kvnode import config
+from kvnode.core.functions.stored import content_of
 from kvnode.core.topology.annotations import FACT
+from kvnode.core.values.consensus import HEAD_BYTES
 from kvnode.protocol.annotations import Annotation, Annotations
+from kvnode.protocol.types import decode_record
 from kvnode.shell.disk.format import encode_meta
 from kvnode.shell.disk.space import DiskSpace
 from kvnode.shell.engines import open_engine
 from kvnode.shell.store import StoreFailed
 from tests.harness.archives import extract_all
+from tests.harness.fronts.groups import described, fill
+from tests.harness.fronts.one_dict import Store
 from tests.harness.shell import rot
 from tests.harness.shell.engines import needs_rocksdict
 from tests.harness.shell.sqlite import NO_FLUSH, as_older_format, as_stored, edit, opening
@@ -75,6 +80,18 @@ def test_format_6_opens_with_its_annotations(name, tmp_path):
         assert_whole(engine)
         stored = msgspec.msgpack.decode(engine.fact(FACT), type=Annotations)
     assert stored == (Annotation(version=7, name="maintenance:n2:0", value=1),)
+
+
+@pytest.mark.parametrize("name", ["sqlite", pytest.param("rocksdb", marks=needs_rocksdict)])
+def test_format_7_opens_with_its_consumer_groups(name, tmp_path):
+    """This is the directory of format 6 after its migration, with a stream in pages of 200 bytes."""
+    unpack(name, 7, tmp_path)
+    stored, expected = Store(200), Store(200)
+    with closing(open_engine(name, tmp_path, "n1", "fsync", NO_FLUSH)) as engine:
+        for key, row in engine.registers(b"", b"", 1_000):
+            stored.contents[key] = content_of(decode_record(row[HEAD_BYTES:])[0])
+    fill(expected, "jobs")
+    assert described(stored, "jobs") == described(expected, "jobs")
 
 
 def test_a_wrong_key_count_corrects_itself_beside_writes(tmp_path, monkeypatch):

@@ -47,13 +47,14 @@ DECLARED = {
     ),
     "a setting that cannot be set": r"SET failed|for CONFIG SET",
     "a figure that INFO does not have": (
-        r"rejected_calls|master_repl_offset|cached_scripts|errorr?stat|increase dirty"
+        r"rejected_calls|master_repl_offset|cached_scripts|errorr?stat|increase dirty|total_blocking_keys"
     ),
     "what a script cannot use": r"not allowed from script",
     "the time of a script": r"cmsgpack pack/unpack smoke.*processor time",
     "a count before an unsubscription is confirmed": r"UNSUBSCRIBE without arguments.*equal to '1'",
     "a blocking pop that is not part of its push": "(PUSH resulting from|Linked LMOVEs|Circular).*Expected",
     "an exact trim": r"(XADD with LIMIT delete|XTRIM with MAXLEN option basic).*Expected \[r XLEN",
+    "the idle time of a polling consumer": r"Consumer seen-time.*idle\] < 80",
     "the size of a pair": r"max_pair_bytes",
 }
 """The kinds of failures that docs/redis.md declares -> what their names and messages match."""

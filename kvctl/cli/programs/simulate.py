@@ -26,9 +26,9 @@ if TYPE_CHECKING:
 
 SEEDS_MAX = 1_000_000
 MINUTES_MAX, NODES_MAX, RATE_MAX = 24 * 60, 64, 10_000
-CLIENTS = ("native", "redis", "transactions", "dynamodb", "mixed")
+CLIENTS = ("native", "redis", "transactions", "dynamodb", "groups", "mixed")
 MINUTES, RATE = 10, 20
-DENSE = ("transactions", "dynamodb", "mixed")
+DENSE = ("transactions", "dynamodb", "groups", "mixed")
 DENSE_SECONDS, DENSE_RATE = 4, 32
 """The clients whose runs are short and dense, and their defaults."""
 
@@ -47,7 +47,9 @@ def simulate(
     ] = None,
     seconds: Annotated[
         int | None,
-        typer.Option(metavar="N", help="The same in seconds (transactions, dynamodb, mixed: 4)."),
+        typer.Option(
+            metavar="N", help="The same in seconds (transactions, dynamodb, groups, mixed: 4)."
+        ),
     ] = None,
     profile: Annotated[str, typer.Option(metavar="P", help="calm, rough or hostile.")] = "rough",
     mode: Annotated[
@@ -55,12 +57,14 @@ def simulate(
         typer.Option("--mode", metavar="MODE", help="eventual (default), quorum or strong."),
     ] = None,
     clients: Annotated[
-        str, typer.Option(metavar="C", help="native, redis, transactions, dynamodb or mixed.")
+        str,
+        typer.Option(metavar="C", help="native, redis, transactions, dynamodb, groups or mixed."),
     ] = "native",
     rate: Annotated[
         int | None,
         typer.Option(
-            metavar="N", help="Operations/s (default: 20; transactions, dynamodb, mixed: 32)."
+            metavar="N",
+            help="Operations/s (default: 20; transactions, dynamodb, groups, mixed: 32).",
         ),
     ] = None,
     reshape: Annotated[

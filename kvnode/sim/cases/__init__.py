@@ -15,5 +15,6 @@ redis.py       Redis clients: their commands, and the verdict on the replies
 workloads.py   bank transfers, list-append and renames: what transactions are sent, and when
 transactions.py  the clients that send them, and the verdict on their replies
 tables.py      DynamoDB clients: counters, transfers and a backfill, and the verdict on them
+groups.py      producers and workers that use consumer groups
 shrink.py      the smallest case that still fails
 """

@@ -23,6 +23,7 @@ from kvnode.sim.cases import calm, variations
 from kvnode.sim.cases.breaker import Breaker
 from kvnode.sim.cases.case import (
     DYNAMODB,
+    GROUPS,
     MIXED,
     REDIS,
     TRANSACTIONS,
@@ -30,6 +31,7 @@ from kvnode.sim.cases.case import (
     Kind,
     PlannedOp,
 )
+from kvnode.sim.cases.groups import GroupClients
 from kvnode.sim.cases.redis import RedisClients
 from kvnode.sim.cases.registers import judge_registers, shown
 from kvnode.sim.cases.reshaping import Operators, Watch
@@ -220,6 +222,8 @@ class Clients:
 
 def world_of(case: Case, library: Library, tell: Tell | None = None) -> World:
     """The world of a case. With one seed in four, its nodes begin with the oldest protocol."""
+    # A pending entry needs 52 bytes, so with the usual pages each would have its own.
+    page_bytes = PAGE_BYTES[case.seed % len(PAGE_BYTES)] * (4 if case.load.speaks == GROUPS else 1)
     usual = Settings(repair_interval_ms=case.repair_interval_ms)
     if case.short_deadlines:
         usual = replace(usual, write_deadline_ms=variations.SHORT_GRACE.write_deadline_ms)
@@ -228,7 +232,7 @@ def world_of(case: Case, library: Library, tell: Tell | None = None) -> World:
         case.seed,
         nodes=case.nodes,
         n=case.n,
-        settings=replace(settings, page_bytes=PAGE_BYTES[case.seed % len(PAGE_BYTES)]),
+        settings=replace(settings, page_bytes=page_bytes),
         tell=tell,
         upgrading=upgrades(case),
     )
@@ -313,17 +317,19 @@ def _run(case: Case, world: World) -> CaseReport:
 
 
 def upgrades(case: Case) -> bool:
-    """Whether some nodes speak the oldest member protocol."""
-    return case.seed % 8 in (1, 7)
+    """Whether some nodes speak the oldest member protocol, which has no consumer groups."""
+    return case.seed % 8 in (1, 7) and case.load.speaks != GROUPS
 
 
 def _clients(
     world: World, case: Case
-) -> Clients | RedisClients | TransactionClients | TableClients:
+) -> Clients | RedisClients | TransactionClients | TableClients | GroupClients:
     assert case.load.speaks != MIXED, "the mixed workload has a run of its own: `mixed/run.py`"
     if case.load.speaks == DYNAMODB:
         one_id = case.seed % 3 == 0 and not upgrades(case)
         return TableClients(world, case.ops, one_id=one_id, calm=case.calm)
+    if case.load.speaks == GROUPS:
+        return GroupClients(world, case)
     if case.load.speaks == TRANSACTIONS:
         return TransactionClients(world, case)
     return RedisClients(world, case) if case.load.speaks == REDIS else Clients(world, case)

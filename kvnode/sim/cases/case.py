@@ -18,7 +18,7 @@ from kvnode.protocol.types import ALL, DEFAULT, NodeId
 
 ANY_NODE, AN_OWNER, EITHER = "any", "owner", "either"
 NATIVE, REDIS, TRANSACTIONS, MIXED = "native", "redis", "transactions", "mixed"
-DYNAMODB = "dynamodb"
+DYNAMODB, GROUPS = "dynamodb", "groups"
 
 
 class PlannedFault(Struct, frozen=True, kw_only=True):

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from kvnode.sim.cases.case import (
     DYNAMODB,
     EITHER,
+    GROUPS,
     MIXED,
     NATIVE,
     REDIS,
@@ -29,6 +30,7 @@ from kvnode.sim.cases.case import (
     Reshape,
     plan,
 )
+from kvnode.sim.cases.groups import plan_workers
 from kvnode.sim.cases.redis import plan_commands
 from kvnode.sim.cases.tables import plan_calls
 from kvnode.sim.cases.variations import copies_of, vary
@@ -86,7 +88,13 @@ PROFILES = {
         skews_ms=(-3_600_000, -5_000, -200, 200, 5_000, 3_600_000),
     ),
 }
-PLANS = {NATIVE: plan, REDIS: plan_commands, TRANSACTIONS: plan_transactions, DYNAMODB: plan_calls}
+PLANS = {
+    NATIVE: plan,
+    REDIS: plan_commands,
+    TRANSACTIONS: plan_transactions,
+    DYNAMODB: plan_calls,
+    GROUPS: plan_workers,
+}
 """Clients -> how their operations are drawn."""
 DENSER = 6
 """Runs with transactions are short: their faults and changes come and go so many times as fast."""
@@ -108,7 +116,7 @@ def draw(
     says. `seconds` takes the place of `minutes`.
     """
     weather = PROFILES[profile]
-    pace = DENSER if clients in (TRANSACTIONS, MIXED, DYNAMODB) else 1
+    pace = DENSER if clients in (TRANSACTIONS, MIXED, DYNAMODB, GROUPS) else 1
     runs_ms = minutes * 60_000 if seconds is None else seconds * 1_000
     lasts_ms = runs_ms * pace
     shape = derive(seed, f"shape {profile}")
@@ -148,7 +156,7 @@ def draw(
         )
     faults = [replace(f, at_ms=f.at_ms // pace, lasts_ms=f.lasts_ms // pace) for f in faults]
     ops = () if clients == MIXED else PLANS[clients](derive(seed, "operations"), load, runs_ms)
-    if clients in (TRANSACTIONS, DYNAMODB) and weather.kinds:
+    if clients in (TRANSACTIONS, DYNAMODB, GROUPS) and weather.kinds:
         faults += plan_strikes(derive(seed, "strikes"), ops[:: 1 + (clients == DYNAMODB)], nodes)
     case = Case(
         name=profile,

@@ -12,6 +12,7 @@ redis.py        a small Redis, by which those are judged
 transactions.py a small Redis of several keys, and transactions as their clients saw them
 notifications.py  subscribers and waiters
 jobs.py         the elements of large collections; `pages.py` their stored pages
+groups.py       a consumer group delivers each entry, and only once as new
 caches.py       no value of a cache comes back
 refusals.py     a request beyond a size limit changes nothing
 serial.py       whether they are strictly serializable, by a search for an order
