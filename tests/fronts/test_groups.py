@@ -96,7 +96,7 @@ def test_a_copy_skips_no_entry_that_is_delivered_meanwhile(store, monkeypatch) -
 
 def test_an_older_reader_gets_the_entries_and_then_an_error(store) -> None:
     *read, error = parts(store, b"")
-    assert "upgrade kvctl" in error.text
+    assert "upgrade kvctl" in str(error)
     for name in ("g", "idle"):
         store("XGROUP", "DESTROY", "a", name)
     assert list(parts(store, b"")) == read == [StreamPart(*part[:2]) for part in read]

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import itertools
+import shutil
+import subprocess
+import sys
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -10,6 +13,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 import pytest
+import redis
 
 from kvctl import Item, KvError
 from kvctl.operate.look import look
@@ -201,6 +205,60 @@ def test_the_last_release_is_upgraded_under_queue_workers(tmp_path, kvctl):
             assert sorted(map(int, waiting + done)) == list(range(1, int(client.get("id")) + 1))
             assert set(client.keys("job:*")) == {b"job:" + each for each in waiting}
     assert sorted(taken) == sorted([each, 1] for each in done), errors
+
+
+@pytest.mark.slow
+def test_consumer_groups_are_kept_from_release_0_5_0(tmp_path: Path, kvctl: Kvctl) -> None:
+    """Its streams get groups after the upgrade. Then neither its kvctl nor its nodes can take them."""
+    old = released(tmp_path / "old", "0.5.0")
+    if old is None:
+        pytest.skip("needs the history of the repository")
+    ports = dict(zip(("n1", "n2", "n3"), free_ports(3), strict=True))
+
+    def start(name: str, build: Build) -> None:
+        fleet.start(name, wrap=(*build.wrap, f"KVNODE_REDIS=127.0.0.1:{ports[name]}"))
+
+    def call(name: str, line: str) -> object:
+        with redis.Redis("127.0.0.1", ports[name], protocol=2, socket_timeout=60) as client:
+            return client.execute_command(*line.split())
+
+    def old_kvctl(line: str) -> subprocess.CompletedProcess[str]:
+        program = [*old.wrap, f"KVCTL_HOME={kvctl.home}", sys.executable, "-m", "kvctl"]
+        words = [*program, *line.split(), "--connect", fleet.endpoints]
+        return subprocess.run(words, capture_output=True, text=True, check=False)
+
+    copies = f"export --file {tmp_path}/old.jsonl", f"backup create {tmp_path}/old.kvbackup --yes"
+    with closing(Fleet(tmp_path, kvctl)) as fleet:
+        for name in fleet.names:
+            start(name, old)
+        for count, name in enumerate(fleet.names):
+            fleet.wait_up(sure=True)
+            fleet.wait_for(5, *[TODAY] * count, *[old] * (3 - count))
+            for node in fleet.names:
+                call(node, "XADD s MAXLEN 5 * f v")
+            with pytest.raises(redis.ResponseError, match="upgrade" if count else "unknown"):
+                call("n1", "XGROUP CREATE s g 0")
+            assert fleet.kvctl(f"export --file {tmp_path}/new.jsonl").code == 0
+            fleet.stop(name)
+            start(name, TODAY)
+        fleet.wait_for(MEMBER_PROTOCOL, TODAY, TODAY, TODAY)
+        fleet.wait_up(sure=True)
+        assert [old_kvctl(line).returncode for line in copies] == [0, 0]
+
+        call("n1", "XGROUP CREATE s g 0")
+        assert len(call("n2", "XREADGROUP GROUP g c STREAMS s >")[0][1]) == 5
+        for ran in map(old_kvctl, copies):
+            assert ran.returncode and "upgrade kvctl" in ran.stderr, ran
+        assert fleet.kvctl(f"backup create {tmp_path}/new.kvbackup").code == 0
+        fleet.stop("n3")
+        shutil.rmtree(tmp_path / "n3")
+        start("n3", old)
+        assert eventually(lambda: "cannot read the consumer groups" in fleet.log("n1"), START_S)
+    with closing(Fleet(old.source, kvctl)) as older:
+        older.found(old)
+        assert (
+            "consumer groups" in older.kvctl(f"backup restore {tmp_path}/new.kvbackup --yes").errors
+        )
 
 
 def test_two_releases_are_rolled_out_under_load_and_no_request_fails(

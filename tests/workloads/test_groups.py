@@ -86,7 +86,7 @@ def test_workers_at_all_nodes_lose_nothing_when_one_is_killed(nodes) -> None:
         workers = [pool.submit(work, number) for number in range(12)]
         try:
             assert eventually(lambda: len(new) > 500, 120)
-            nodes.do("node kill n2")
+            nodes.do("fault kill n2")
             assert eventually(lambda: not door.xinfo_groups("jobs")[0]["lag"], 300)
         finally:
             stop.set()

@@ -88,6 +88,8 @@ class Replies:
 
 def _elements(reply: Reply) -> int:
     """About how many objects a reply consists of. In a long one, the last element stands for all."""
+    if type(reply) is Pairs and reply.items and type(reply.items[-1][1]) is tuple:
+        return sum(map(_elements, reply.items))  # fields of any size, as in XINFO STREAM FULL
     if isinstance(reply, Pairs | Rows | Unordered):
         reply = reply.items
     if type(reply) is not tuple or not reply:
