@@ -142,7 +142,10 @@ def test_the_random_commands_have_all_that_give_one_answer() -> None:
     }
     # These need a node to wait at, so tests/peers compares them.
     blocking = {name.upper() for name, spec in TOP.items() if "blocking" in spec.flags}
-    assert declared - {form[0] for form in FORMS} == {"ZRANDMEMBER", *blocking} - {"XREAD", "XREADGROUP"}
+    assert declared - {form[0] for form in FORMS} == {"ZRANDMEMBER", *blocking} - {
+        "XREAD",
+        "XREADGROUP",
+    }
 
 
 @needs_redis

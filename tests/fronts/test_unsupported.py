@@ -75,3 +75,9 @@ def test_any_number_of_them_takes_few_lines_and_is_forgotten_in_an_hour() -> Non
     assert len(lines) == len(commands.views()) == config.UNSUPPORTED_KEPT
     wall += config.UNSUPPORTED_LATELY_MS
     assert commands.views() == ()
+
+
+def test_a_forwarded_script_is_reported_with_the_node_of_its_client() -> None:
+    commands = UnsupportedCommands(lambda: 10**12, pytest.fail, lambda *_: None)
+    commands.note("SORT in a script", "n2")
+    assert commands.views()[0].client == "a client of n2"

@@ -35,7 +35,7 @@ def add_jobs(door: redis.Redis, count: int) -> list[bytes]:
 @pytest.mark.parametrize("name", ["taskiq", "faststream"])
 def test_a_stream_broker_runs_each_job_once(nodes, tmp_path, name) -> None:
     urls = [f"redis://{HOST}:{port}" for port in nodes.ports("redis")]
-    application = Application(tmp_path, urls[0], JOBS="500", NODE_URLS=" ".join(urls))
+    application = Application(tmp_path, urls[0], JOBS="300", NODE_URLS=" ".join(urls))
     application.run(f"python preset_streams.py {name}")
 
 

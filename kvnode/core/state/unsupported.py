@@ -37,7 +37,8 @@ class UnsupportedCommands:
         """A client has sent this command."""
         wall, old = self._wall(), self._views.pop(command, None)
         count = old.count + 1 if old else 1
-        sender = _sender(self._label_of(client, rid))
+        is_node = isinstance(client, str)
+        sender = f"a client of {client!s}" if is_node else _sender(self._label_of(client, rid))
         self._views[command] = UnsupportedView(command, sender, count, wall)
         if len(self._views) > config.UNSUPPORTED_KEPT:
             del self._views[next(iter(self._views))]
@@ -68,6 +69,6 @@ class UnsupportedCommands:
 
 def _sender(label: ClientLabel) -> str:
     if not label.host:
-        return "a client that has left or uses another node"
+        return "a client that has left"
     name = label.name.decode("ascii", "replace") or label.user
     return f"{name}@{label.host}" if name else label.host

@@ -143,6 +143,7 @@ class Transactions:
         """A transaction for the commit queue. Clients of Redis and memcached have no deadline of their own."""
         now, timeout = self._local.now, self._timeout(ask)
         pending = Pending(ask, keys, answer, timeout, now + timeout)
+        pending.client = client
         if keys and keys[0] >= TABLES_HEADER:
             pending.must_lock = True
             pending.may_forward = False

@@ -130,6 +130,8 @@ class Evaluator:
             elif not result.messages or self._stage_messages(batch, job, result):
                 break
             job = replace(job, rid=self._rids.next())
+        if result.unsupported:
+            local.unsupported.note_scripts(batch.requests, result.unsupported)
         changes = result.changes
         batch.pages_read = result.pages_read
         batch.unused_keys = result.unused_keys

@@ -13,7 +13,7 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.protocol.messages import Error, Failed
 from kvnode.protocol.transactions import SCRIPT, ReceiptName, Transact
-from kvnode.protocol.types import Millis, NodeId
+from kvnode.protocol.types import Address, Millis, NodeId
 
 OnOutcome: TypeAlias = Callable[[bytes | Failed], None]
 """Is given the packed reply of a transaction, or its failure."""
@@ -46,6 +46,8 @@ class Pending(Struct, eq=False):
     origin: NodeId | None = None
     receipt: ReceiptName | None = None
     """Both are set if another node has forwarded it."""
+    client: Address | None = None
+    """Who has sent it to this node, unless it was forwarded."""
     _weight: int = 0
 
     @property

@@ -98,7 +98,9 @@ class Planner:
         locked: whether the batch holds them. Then it reads no other key, which could end in a deadlock.
         """
         local, batch = self._local, self.batch
-        batch.requests = [(local.me, each.request) for each in self._members]
+        batch.requests = [
+            (each.client or each.origin or local.me, each.request) for each in self._members
+        ]
         batch.discarded_runs = 0
         if locked:
             self._keep_pages(known.values())

@@ -12,8 +12,6 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from kvnode.sim.world.clock import Tenths
-
 
 class ReceivedEntry(NamedTuple):
     """An entry in a reply to a consumer."""
@@ -22,14 +20,14 @@ class ReceivedEntry(NamedTuple):
     job: bytes | None
     """None if the reply has no fields for it."""
     is_new: bool
-    invoked: Tenths
+    invoked: int
 
 
 class GroupHistory(Struct):
     """What the consumers of one group of one stream have seen."""
 
     received: list[ReceivedEntry] = []
-    acknowledged: dict[bytes, Tenths] = {}
+    acknowledged: dict[bytes, int] = {}
     """Id -> when its first XACK was answered."""
 
     def problems(self, entries: Mapping[bytes, bytes]) -> Iterator[tuple[str, str]]:
