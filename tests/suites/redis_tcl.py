@@ -55,6 +55,7 @@ DECLARED = {
     "a blocking pop that is not part of its push": "(PUSH resulting from|Linked LMOVEs|Circular).*Expected",
     "an exact trim": r"(XADD with LIMIT delete|XTRIM with MAXLEN option basic).*Expected \[r XLEN",
     "the idle time of a polling consumer": r"Consumer seen-time.*idle\] < 80",
+    "a counter that Redis 6 lacks": r"Loading from legacy .*v6\.2.*entries-read",
     "the size of a pair": r"max_pair_bytes",
 }
 """The kinds of failures that docs/redis.md declares -> what their names and messages match."""
