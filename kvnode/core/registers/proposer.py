@@ -88,7 +88,7 @@ from kvnode.core.values.witnesses import CONFIRMED, same_proposal, with_bits
 from kvnode.protocol.consensus import ProposeRegisters
 from kvnode.protocol.messages import Error, Get, Got, Put
 from kvnode.protocol.requests import LATE_FOR_STRONG
-from kvnode.protocol.transactions import SWAP
+from kvnode.protocol.transactions import KEYS_IN_USE, SWAP
 from kvnode.protocol.types import (
     NO_BALLOT,
     Address,
@@ -422,6 +422,10 @@ class Proposer:
         if type(one.ask) is Put and not one.ask.forwarded:
             local.contention.note_lock(key, intent, local.now)
         one.maybe_applied, one.proposals = False, {}  # the intent was chosen over them
+        if type(one.ask) is Put and local.contention.gives_way(intent_of(one.ask), intent):
+            one.answer(local, one.failed(local, Error.OVERLOADED, KEYS_IN_USE, ""))
+            self._over(one)
+            return
         if self.remote.is_remote(one):
             if not intent.committed:
                 self.remote.note_contention(one)

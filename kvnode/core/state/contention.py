@@ -27,11 +27,17 @@ class Contention:
         """The first is the next to end."""
         self.own_intents = range(0)
         """The ids of this node's transactions since its boot."""
+        self.giving_way: set[int] = set()
+        """Those of them that wait for no other node's lock, because they can go to a leader."""
 
     def note_lock(self, key: bytes, intent: Intent, now: Millis) -> None:
         """A write of this node has met a lock."""
         if intent.id not in self.own_intents:
             self.mark(key, now)
+
+    def gives_way(self, own: Intent | None, met: Intent) -> bool:
+        """Whether a hold of this node fails at a lock, instead of waiting."""
+        return own is not None and own.id in self.giving_way and met.id not in self.own_intents
 
     def mark(self, key: bytes, now: Millis) -> None:
         """A key is contended for a while from now."""

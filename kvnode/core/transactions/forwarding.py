@@ -83,13 +83,13 @@ class Forwarding:
 
     # ---- the asking node -------------------------------------------------------------------
 
-    def leader_for(self, pending: Pending) -> NodeId | None:
+    def leader_for(self, pending: Pending, *, contended: bool = False) -> NodeId | None:
         """The other node that had better commit a transaction, if there is one."""
         local = self._local
         if not pending.may_forward or local.protocol < FORWARDING_PROTOCOL:
             return None
         keys, routes = pending.keys, local.routes
-        if not local.contention.keys.keys().isdisjoint(keys):
+        if (contended and keys) or not local.contention.keys.keys().isdisjoint(keys):
             owners = routes.owners[routes.partition(keys[0])]
             leader = self._leader(owners if _have_one_tag(keys) else routes.members)
         elif owners := self._owners_for_one_round(keys):
