@@ -25,6 +25,7 @@ WORKERS ?= 3
 SIMULATED := $(addprefix tests/sim/,seeds healing registers topology disks judge requests)
 LIVE := tests/live tests/net tests/manual/test_tutorial.py tests/manual/test_tours.py \
 	tests/console/test_editor.py tests/console/test_monkey.py tests/console/test_diagnosis.py \
+	tests/console/test_elements.py tests/kvctl/cli/test_every_value.py \
 	tests/releases/test_stored.py tests/auth/test_secure_cluster.py \
 	tests/console/test_data.py tests/console/test_hostile.py tests/kvctl/cli/test_formats.py tests/shell/test_disk_faults.py
 

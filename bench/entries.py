@@ -69,6 +69,7 @@ ENTRIES = {
     "release": Entry("bench.rates release", "cpu", "Compared with another version",
                      make="bench-rates FOR=CHECKOUT"),
 
+    "browser": Entry("bench.browser", "", "Opening a million elements in the console, and a thousand"),
     "client": Entry("bench.client", "", "Gets and puts of the Python client"),
     "console": Entry("tools.console_numbers", "", "CPU use and input latency of the console"),
     "failures": Entry("bench.failures gossip kill drain repair", "", "Cost of gossip and of a failed node"),

@@ -212,6 +212,9 @@ async def take_data(kvctl: Kvctl, directory: Path, shop: Shop) -> None:
         await picture("keys", "9", '"currency"')
         await picture("key", "down down down enter", "replicas are equal")
         await picture("editor", "e", "Save (ctrl+s)")
+        await session.press("escape", "escape", "down", "enter")
+        await session.until(lambda: "INDEX" in screen_text(app))
+        await picture("elements", "slash r e f u n d enter", "in all")
         await picture("databases", "escape escape D", "orders")
         with shop.traffic():
             await session.press("escape", "A")

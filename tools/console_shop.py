@@ -16,7 +16,7 @@ from botocore.config import Config
 
 from kvctl.local import cluster as local
 
-SESSIONS = 2_000
+SESSIONS, JOBS = 2_000, 15_000
 
 
 class Shop:
@@ -54,12 +54,17 @@ class Shop:
         pipe.zadd("bestsellers", {"milk": 412, "bread": 388, "tea": 97})
         pipe.hset("cart:17", mapping={"milk": 2, "bread": 1, "tea": 3, "coupon": "SPRING"})
         pipe.expire("cart:17", 7_200)
-        pipe.rpush("jobs:mail", *(f"receipt-{number}" for number in range(200)))
+        pipe.rpush("jobs:mail", *map(self._job, range(JOBS)))
         pipe.sadd("regions", "north", "south", "west")
         for number in range(SESSIONS):
             token = self._rng.randbytes(self._rng.randint(8, 40)).hex()
             pipe.set(f"session:{number}", token, ex=self._rng.randint(600, 3_600))
         pipe.execute()
+
+    def _job(self, number: int) -> str:
+        task = self._rng.choices(("receipt", "reminder", "refund"), (200, 50, 1))[0]
+        to = f"user{self._rng.randrange(SESSIONS)}@example.com"
+        return json.dumps({"task": task, "order": 40_000 + number, "to": to, "attempt": 1})
 
     def _browse(self) -> None:
         numbers = (int(self._rng.paretovariate(0.1)) % SESSIONS for _ in range(5))

@@ -18,6 +18,7 @@ naming.py      the names of writes, which carry that time
 timers.py      timers of an `AsyncClient` that fire also while a test freezes time
 requests.py    arguments into messages, replies into results
 watching.py    the state of one watch
+elements.py    the state of one walk through a large collection
 call.py        one request on its way
 links.py       the sockets
 throttle.py    sends less to a node that has too much to do

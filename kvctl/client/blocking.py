@@ -18,8 +18,9 @@ from __future__ import annotations
 import copy
 import time
 from collections.abc import Callable, Iterable
+from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Concatenate, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
 from kvctl.client import endpoints as where
 from kvctl.client import requests
@@ -36,9 +37,11 @@ from kvnode.protocol import requests as m
 
 if TYPE_CHECKING:
     from kvctl.client.admin.cluster import Admin
+    from kvctl.client.elements import ElementWalk
     from kvctl.client.items import Item
     from kvctl.client.typed.views import TypedKeys
     from kvctl.client.watching import KeyWatch
+    from kvnode.protocol.redis.elements import ElementWindow
 
 IN_FLIGHT_MAX = 256
 """How many requests `get_many` and `put_many` have in flight at once."""
@@ -222,3 +225,23 @@ class Client(Operations, DeprecatedMembers):
 def next_changes(client: Client, watch: KeyWatch, within_s: float = float("inf")) -> list[Item]:
     """One step of `Client.watch`, for a caller that has to stop between steps."""
     return client._watch_once(watch, within_s)
+
+
+def next_window(client: Client, walk: ElementWalk, via: str | None = None) -> ElementWindow:
+    """One step of `Client.elements`. Raises `KvError`."""
+    return walk.take(client._do(via, None, walk.ask).outcome)
+
+
+def fetch_in_detail(
+    client: Client, key: bytes, detail: int, via: str | None = None, **options: Any
+) -> Item:
+    """`Client.fetch` with a `Get.detail`."""
+    return requests.item_of(client._do(via, None, requests.get, key, detail=detail, **options))
+
+
+def get_many_in_detail(
+    client: Client, keys: Iterable[Key], detail: int, via: str | None = None, **options: Any
+) -> dict[Key, Item | KvError]:
+    """`Client.get_many` with a `Get.detail`."""
+    make = partial(requests.get, detail=detail, **options)
+    return client._many(keys, via, None, requests.item_of, make)

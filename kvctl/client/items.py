@@ -12,7 +12,7 @@ from functools import cached_property
 
 from msgspec import Struct
 
-from kvctl.client.errors import Conflict, KvError
+from kvctl.client.errors import Conflict, Invalid, KvError
 from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.redis.kinds import DESCRIBED, kind_name, unpack_collection
 from kvnode.protocol.requests import Story
@@ -97,7 +97,10 @@ class Item:
         *,
         register: bool = False,
         db: int = 0,
+        listed: bool = False,
     ) -> None:
+        """`listed`: whether a scan has found it."""
+        self._listed = listed
         self.key = key
         self.db = db
         self.story = story
@@ -136,8 +139,16 @@ class Item:
         return any(sibling.is_hash for sibling in self.siblings)
 
     @property
+    def is_description(self) -> bool:
+        """Whether it only describes a stream or a large collection. `Client.elements` reads those."""
+        return any(sibling.is_description for sibling in self.siblings)
+
+    @property
     def value(self) -> bytes | None:
-        """The value, or None if there is none. Raises `Conflict` if there are several siblings."""
+        """The value, or None if there is none. Raises `Conflict` if there are several siblings.
+
+        For a description it raises `Invalid`. Only the item of a scan gives that text.
+        """
         siblings = self.siblings
         if not siblings:
             return None
@@ -146,6 +157,9 @@ class Item:
                 f"the key has {len(siblings)} siblings",
                 "merge them and put the result with this item's context",
             ).about(self.key)
+        if siblings[0].meta & DESCRIBED and not self._listed:
+            text = f"this only describes a {siblings[0].value.decode()}"
+            raise Invalid(text, "Client.elements reads it").about(self.key)
         return siblings[0].value
 
     @property
@@ -168,6 +182,8 @@ class Item:
 
     def __repr__(self) -> str:
         values = [sibling.value for sibling in self.siblings]
+        if len(values) == 1 and self.is_description:
+            return f"Item({self.key!r}, description={values[0]!r})"
         held = f"value={self.value!r}" if len(values) < 2 else f"siblings={values!r}"
         return f"Item({self.key!r}, {held})"
 

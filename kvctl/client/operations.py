@@ -141,7 +141,49 @@ class Operations:
         """Whether a key has a value. The options are those of `get`."""
         if misspelt:
             raise no_such_option(Operations.exists, misspelt)
-        return requests.has_value(self._do(via, timeout, requests.get, key, r, mode))
+        call = self._do(via, timeout, requests.get, key, r, mode, detail=m.NO_VALUES)
+        return requests.has_value(call)
+
+    def elements(
+        self,
+        key: Key,
+        *,
+        one_moment: bool = False,
+        r: Count = None,
+        mode: str | None = None,
+        via: str | None = None,
+        timeout: float | None = None,
+        **misspelt: Never,
+    ) -> Iterator[Any]:
+        """Iterate over a collection of any size, page by page. Raises `NotFound`.
+
+            list, set     b"element"
+            hash          (b"field", b"value")
+            sorted set    (b"member", 1.5), the lowest score first
+            stream        (b"17-0", [b"field", b"value"]), up to its last entry at the start
+
+        An element that stays unchanged meanwhile comes once. `Conflict` is raised if the key is
+        deleted, if a list changes so that the iteration loses its place, and with `one_moment` after
+        any change. `timeout` is for each page. The other options are those of `get`.
+        """
+        from kvctl.client.elements import ElementWalk, for_caller, members_of
+
+        if misspelt:
+            raise no_such_option(Operations.elements, misspelt)
+        call = self._do(via, timeout, requests.get, key, r, mode, detail=m.WHOLE_OR_DESCRIBED)
+        item = requests.found(requests.item_of(call))
+        if len(item.siblings) > 1 or not item.is_description:
+            for member in members_of(item):  # noqa: UP028
+                yield member
+            return
+        walk = ElementWalk(item.key, r, mode)
+        while not walk.done:
+            call = self._do(via, timeout, walk.ask)
+            window = walk.take(call.outcome)
+            if walk.lost_place or (one_moment and walk.changed):
+                raise Conflict("the collection changed while it was read").about(item.key)
+            for element in window.elements:
+                yield for_caller(element)
 
     def put(
         self,
@@ -542,7 +584,8 @@ class Operations:
         With `prefix=True` it follows all keys that begin with `key`, each in its own mode. A node tells
         the client when to read again. It always reaches the latest state, and may skip earlier ones.
         Where nodes cannot tell it, it reads each `every` seconds. While the keys cannot be read, the
-        iteration waits. The other options are those of `get`.
+        iteration waits. The item of a stream, or of a collection of more than 1 MB, `is_description`.
+        The other options are those of `get`.
         """
         from kvctl.client.watching import KeyWatch
 
@@ -572,7 +615,7 @@ class Operations:
             # Such as a node that has left. An error that matters fails the read, too.
             watch.take_changes(error)
         if not watch.everything:
-            results = self.get_many(watch.keys, r=watch.r, mode=watch.mode)
+            results = self._many(watch.keys, None, None, requests.item_of, watch.get)
             items = [item for item in results.values() if isinstance(item, Item)]
             watch.everything = len(items) < len(results)
         if watch.everything:
@@ -580,7 +623,7 @@ class Operations:
             if watch.prefix:
                 items = list(self.scan(watch.name, r=watch.r, thorough=True))
             else:
-                items = [self.fetch(watch.name, r=watch.r, mode=watch.mode)]
+                items = [requests.item_of(self._do(None, None, watch.get, watch.name))]
         return watch.changed(items)
 
     def scan(

@@ -137,7 +137,49 @@ class AsyncOperations:
         """Whether a key has a value. The options are those of `get`."""
         if misspelt:
             raise no_such_option(AsyncOperations.exists, misspelt)
-        return requests.has_value(await self._do(via, timeout, requests.get, key, r, mode))
+        call = await self._do(via, timeout, requests.get, key, r, mode, detail=m.NO_VALUES)
+        return requests.has_value(call)
+
+    async def elements(
+        self,
+        key: Key,
+        *,
+        one_moment: bool = False,
+        r: Count = None,
+        mode: str | None = None,
+        via: str | None = None,
+        timeout: float | None = None,
+        **misspelt: Never,
+    ) -> AsyncIterator[Any]:
+        """Iterate over a collection of any size, page by page. Raises `NotFound`.
+
+            list, set     b"element"
+            hash          (b"field", b"value")
+            sorted set    (b"member", 1.5), the lowest score first
+            stream        (b"17-0", [b"field", b"value"]), up to its last entry at the start
+
+        An element that stays unchanged meanwhile comes once. `Conflict` is raised if the key is
+        deleted, if a list changes so that the iteration loses its place, and with `one_moment` after
+        any change. `timeout` is for each page. The other options are those of `get`.
+        """
+        from kvctl.client.elements import ElementWalk, for_caller, members_of
+
+        if misspelt:
+            raise no_such_option(AsyncOperations.elements, misspelt)
+        call = await self._do(via, timeout, requests.get, key, r, mode, detail=m.WHOLE_OR_DESCRIBED)
+        item = requests.found(requests.item_of(call))
+        if len(item.siblings) > 1 or not item.is_description:
+            for member in members_of(item):
+                yield member
+            return
+        walk = ElementWalk(item.key, r, mode)
+        while not walk.done:
+            call = await self._do(via, timeout, walk.ask)
+            window = walk.take(call.outcome)
+            if walk.lost_place or (one_moment and walk.changed):
+                raise Conflict("the collection changed while it was read").about(item.key)
+            for element in window.elements:
+                yield for_caller(element)
 
     async def put(
         self,
@@ -538,7 +580,8 @@ class AsyncOperations:
         With `prefix=True` it follows all keys that begin with `key`, each in its own mode. A node tells
         the client when to read again. It always reaches the latest state, and may skip earlier ones.
         Where nodes cannot tell it, it reads each `every` seconds. While the keys cannot be read, the
-        iteration waits. The other options are those of `get`.
+        iteration waits. The item of a stream, or of a collection of more than 1 MB, `is_description`.
+        The other options are those of `get`.
         """
         from kvctl.client.watching import KeyWatch
 
@@ -568,7 +611,7 @@ class AsyncOperations:
             # Such as a node that has left. An error that matters fails the read, too.
             watch.take_changes(error)
         if not watch.everything:
-            results = await self.get_many(watch.keys, r=watch.r, mode=watch.mode)
+            results = await self._many(watch.keys, None, None, requests.item_of, watch.get)
             items = [item for item in results.values() if isinstance(item, Item)]
             watch.everything = len(items) < len(results)
         if watch.everything:
@@ -576,7 +619,7 @@ class AsyncOperations:
             if watch.prefix:
                 items = [item async for item in self.scan(watch.name, r=watch.r, thorough=True)]
             else:
-                items = [await self.fetch(watch.name, r=watch.r, mode=watch.mode)]
+                items = [requests.item_of(await self._do(None, None, watch.get, watch.name))]
         return watch.changed(items)
 
     async def scan(

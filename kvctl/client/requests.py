@@ -233,6 +233,7 @@ def get(
     r: Count = None,
     mode: str | None = None,
     story: bool = False,
+    detail: int = m.WHOLE,
 ) -> m.Get:
     """The message for a get. Raises `Invalid`."""
     count = DEFAULT if r is None else count_of(r, "r")
@@ -245,6 +246,7 @@ def get(
         story=story,
         follow=mode is None and count in (DEFAULT, MAJORITY),
         db=session.db,
+        detail=detail,
     )
 
 
@@ -452,7 +454,11 @@ class Transacting:
         """What that request has found. Raises the error it failed with."""
         replies = self.replies(call) or []
         self._versions = dict(zip(self._keys.values(), replies[::2], strict=True))
-        found = zip(self._keys, replies[1::2], strict=True)
+        found = list(zip(self._keys, replies[1::2], strict=True))
+        for key, kept in found:
+            if isinstance(kept, dict):
+                text = "a stream cannot be read as one value"
+                raise Invalid(text, "Client.elements reads it").about(self._keys[key])
         self._kept = {key: kept or [None, 0, 0, 0] for key, kept in found}
         return {key: kept[0] for key, kept in self._kept.items()}
 
@@ -529,7 +535,7 @@ class Pages:
         assert isinstance(outcome, m.Scanned)
         registers = set(outcome.registers)
         items = [
-            Item(row.key, row.record, register=row.key in registers, db=self._db)
+            Item(row.key, row.record, register=row.key in registers, db=self._db, listed=True)
             for row in outcome.rows
         ]
         items = [item for item in items if deleted or item.found]

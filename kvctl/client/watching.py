@@ -15,7 +15,7 @@ from kvctl.client.errors import Refused
 from kvctl.client.items import Item, Sibling
 from kvctl.client.session import Session
 from kvnode.protocol.notifications import KeysChanged, WatchKeys
-from kvnode.protocol.requests import Hello, Welcome
+from kvnode.protocol.requests import WHOLE, WHOLE_OR_DESCRIBED, Get, Hello, Welcome
 
 WAIT_S = 1.0
 """How long a node holds a request. A silent node is left after this and the client's timeout."""
@@ -34,8 +34,10 @@ class KeyWatch:
         every: float = 0.5,
         r: requests.Count = None,
         mode: str | None = None,
+        detail: int = WHOLE_OR_DESCRIBED,
     ) -> None:
         """Raises `Invalid`."""
+        self._detail = WHOLE if prefix else detail  # a get that fails is followed by a scan
         self.name = b"" if prefix and key in ("", b"") else requests.key_bytes(key)
         self.prefix, self.r = prefix, r
         self.mode = None if prefix else mode
@@ -100,6 +102,10 @@ class KeyWatch:
             self.everything = True
 
     # ---- reading ---------------------------------------------------------------------------
+
+    def get(self, session: Session, timeout_ms: int, key: requests.Key) -> Get:
+        """The request that reads one key."""
+        return requests.get(session, timeout_ms, key, self.r, self.mode, detail=self._detail)
 
     def pause_s(self, within_s: float) -> float:
         """How long to wait before everything is read. That reading counts as begun then."""

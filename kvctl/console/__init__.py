@@ -16,6 +16,7 @@ text              what pages show, as lines of text
 model             what is known of the cluster
 actions.py        kvctl commands run from the console
 keyactions.py     what the data browser does to a key or a field
+elementtable.py   pages through a stream or a large collection, and searches in it
 traffic.py        the console's own `kvctl load`, and its counts
 orders.py         what the forms for faults and for changes of members ask
 keymap.py         every key

@@ -32,8 +32,9 @@ from kvctl.operate.editing import (
     with_escapes,
     without_escapes,
 )
+from kvctl.operate.elements import ElementChange, ElementDraft
 from kvctl.operate.fields import FieldDraft, FieldName
-from kvctl.operate.parts import is_described
+from kvctl.operate.parts import fetch_to_edit
 from kvctl.output import show
 
 KEY_ACTS = (
@@ -67,7 +68,8 @@ CHANGED = "has changed since you opened it. Copy your text, press esc, and edit 
 KEPT = "The type, the TTL and the flags stay."
 NAME_CELLS = 100
 """How much of a key's or field's name a dialog shows."""
-Write = Callable[[Client], KeyChange | None]
+RowDraft = FieldDraft | ElementDraft
+Write = Callable[[Client], KeyChange | ElementChange | None]
 
 
 def key_command(page: Page, db: int, words: tuple[str, ...], key: bytes, *after: str) -> Action:
@@ -80,7 +82,7 @@ def _name(name: bytes) -> str:
     return cut_middle(show(name), NAME_CELLS)
 
 
-def _field_name(draft: FieldDraft) -> str:
+def _field_name(draft: RowDraft) -> str:
     if draft.field is None:
         return f"a new {draft.noun} of {_name(draft.item.key)}"
     return f"{draft.noun} {_name(draft.field.name)} of {_name(draft.item.key)}"
@@ -89,8 +91,8 @@ def _field_name(draft: FieldDraft) -> str:
 # ---- writing -----------------------------------------------------------------------------------
 
 
-def _report(board: Board, text: str, change: KeyChange | None) -> None:
-    if change is not None and is_described(change.before):
+def _report(board: Board, text: str, change: KeyChange | ElementChange | None) -> None:
+    if isinstance(change, KeyChange) and change.before.is_description:
         change = None
     board.writes.last = None if change is None else Undoable(change, text)
     board.add_event(text)
@@ -116,12 +118,12 @@ async def _write(board: Board, db: int, write: Write, done: str, subject: str) -
     await board.writes.run(attempt())
 
 
-async def _save(board: Board, draft: ValueDraft | FieldDraft, subject: str, content: bytes) -> None:
+async def _save(board: Board, draft: ValueDraft | RowDraft, subject: str, content: bytes) -> None:
     draft.packed(content)  # a conflict after this is one with another writer
     try:
         change = await board.asker.ask(lambda kv: draft.save(kv.database(draft.item.db), content))
     except Conflict:
-        noun = draft.noun if isinstance(draft, FieldDraft) else "key"
+        noun = draft.noun if isinstance(draft, RowDraft) else "key"
         raise Conflict(f"the {noun} {CHANGED}") from None
     if change is None:
         board.say("unchanged: nothing was written", "dim")
@@ -143,13 +145,13 @@ async def _open_editor(
     page: Page,
     db: int,
     subject: str,
-    source: ValueDraft | FieldDraft | Callable[[Client], ValueDraft],
+    source: ValueDraft | RowDraft | Callable[[Client], ValueDraft],
 ) -> None:
     """Let the user change a draft, or what a function reads, and save it."""
     board = page.board
 
     async def read() -> Editable:
-        draft: ValueDraft | FieldDraft
+        draft: ValueDraft | RowDraft
         if board.state.readonly:
             raise Invalid("this is a read-only console")
         if callable(source):
@@ -158,6 +160,8 @@ async def _open_editor(
             draft = source
         content = draft.content
         if len(content) > EDITOR_BYTES_MAX:
+            if isinstance(draft, ElementDraft):
+                raise Invalid(f"it has over {EDITOR_BYTES_MAX:,} bytes; use a Redis client")
             command = key_command(page, db, ("edit",), draft.item.key)
             raise Invalid(f"it has over {EDITOR_BYTES_MAX:,} bytes; run {command.line} in a shell")
         if len(draft.item.siblings) > 1:
@@ -170,8 +174,8 @@ async def _open_editor(
     await asyncio.shield(page.app.push_screen(editor, wait_for_dismiss=True))
 
 
-def _note(draft: ValueDraft | FieldDraft) -> str:
-    if isinstance(draft, FieldDraft):
+def _note(draft: ValueDraft | RowDraft) -> str:
+    if isinstance(draft, RowDraft):
         rest = f"The rest of the {draft.kind} stays."
         return f"This is the member's score. {rest}" if draft.kind == "zset" else rest
     if len(draft.item.siblings) > 1:
@@ -184,7 +188,9 @@ def _note(draft: ValueDraft | FieldDraft) -> str:
 
 async def edit_key(page: Page, db: int, key: bytes, mode: str | None = None) -> None:
     """Open the editor, and read the key anew."""
-    await _open_editor(page, db, _name(key), lambda kv: ValueDraft(kv.fetch(key, mode=mode), mode))
+    await _open_editor(
+        page, db, _name(key), lambda kv: ValueDraft(fetch_to_edit(kv, key, mode), mode)
+    )
 
 
 async def edit_item(page: Page, item: Item) -> None:
@@ -210,7 +216,7 @@ async def create_key(page: Page) -> None:
     def read(client: Client) -> ValueDraft:
         if kind not in KINDS:
             raise Invalid(f"the type is one of {', '.join(KINDS)}; not {kind!r}")
-        existing = client.fetch(key)
+        existing = fetch_to_edit(client, key)
         if existing.found:
             return ValueDraft(existing)
         return ValueDraft(client.fetch(key, mode=mode), mode, kind)
@@ -221,12 +227,14 @@ async def create_key(page: Page) -> None:
 # ---- fields ------------------------------------------------------------------------------------
 
 
-async def edit_field(page: Page, draft: FieldDraft) -> None:
+async def edit_field(page: Page, draft: RowDraft) -> None:
     """Open the editor on one field."""
     await _open_editor(page, draft.item.db, _field_name(draft), draft)
 
 
-async def add_field(page: Page, item: Item) -> None:
+async def add_field(
+    page: Page, item: Item, draft_of: Callable[[FieldName | None], RowDraft]
+) -> None:
     """Ask for the name of a field, where the type has names, and open the editor."""
     example, _, noun = COLLECTIONS[item.siblings[0].kind]
     field = None
@@ -237,14 +245,14 @@ async def add_field(page: Page, item: Item) -> None:
         if not form:
             return
         field = FieldName(form[noun].encode())
-    await edit_field(page, FieldDraft(item, field))
+    await edit_field(page, draft_of(field))
 
 
-async def delete_field(page: Page, draft: FieldDraft) -> None:
-    """Delete one field, after a confirmation."""
+async def delete_field(page: Page, draft: RowDraft, length: int) -> None:
+    """Delete one of so many fields, after a confirmation."""
     subject = _field_name(draft)
     details = []
-    if draft.packed(None) is None:
+    if length == 1 and draft.kind != "stream":
         details.append(f"This is the last {draft.noun}, so the key goes with it.")
     if await _confirmed(page, draft.item.db, f"Delete {subject}.", *details):
         await _write(page.board, draft.item.db, lambda kv: draft.save(kv, None), "deleted", subject)
@@ -268,7 +276,7 @@ async def delete_key(page: Page, item: Item) -> None:
     """Delete the value on the screen, unless the key was written since."""
     subject = _name(item.key)
     detail = f"The whole {type_of(item)[0]} goes: {contents_of(item)}."
-    if is_described(item):
+    if item.is_description:
         detail += " This cannot be undone."
     if await _confirmed(page, item.db, f"Delete the key {subject}.", detail):
         delete = partial(replace_value, item=item, value=None)
@@ -307,5 +315,7 @@ async def undo_change(page: Page) -> None:
         return
     before = last.change.before
     detail = "The key gets its earlier value back." if before.found else "The new key is deleted."
+    if isinstance(last.change, ElementChange):
+        detail = f"The rest of the {type_of(before)[0]} stays as it is now."
     if await _confirmed(page, before.db, f"Undo: {last.text}.", detail):
         await _write(page.board, before.db, last.change.undo, "reverted", _name(before.key))

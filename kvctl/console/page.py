@@ -48,7 +48,7 @@ class Page(Screen[None]):
     INVITES_TRAFFIC: ClassVar[bool] = False
     """Whether the page says which key starts traffic, while the cluster is idle."""
     FILTER_HINT: ClassVar[str] = "text that rows must contain; !text hides them instead"
-    FILTERS_WHILE_TYPING: ClassVar[bool] = True
+    filters_while_typing: bool = True
     """False if a filter asks the cluster, and so waits for enter."""
     COMPONENT_CLASSES: ClassVar[set[str]] = TONE_CLASSES
     AUTO_FOCUS = ""
@@ -233,13 +233,13 @@ class Page(Screen[None]):
         self.take_focus()
         if kind == COMMAND and text:
             self.board.command(text)
-        elif kind == FILTER and not self.FILTERS_WHILE_TYPING:
+        elif kind == FILTER and not self.filters_while_typing:
             self.filter(event.value)
 
     def on_input_changed(self, event: Input.Changed) -> None:
         """Apply a filter while it is being typed."""
         typing = event.input.id == "prompt" and self.query_one(Prompt).kind == FILTER
-        if typing and self.FILTERS_WHILE_TYPING:
+        if typing and self.filters_while_typing:
             self.filter(event.value.strip())
 
     def prompt(self, kind: str) -> None:
@@ -265,7 +265,7 @@ class Page(Screen[None]):
         """Close the prompt, or else remove the filter. Returns False when there was neither."""
         prompt = self.query_one(Prompt)
         if prompt.kind:
-            if prompt.kind == FILTER and self.FILTERS_WHILE_TYPING:
+            if prompt.kind == FILTER and self.filters_while_typing:
                 self.filter("")
             prompt.end()
             self.take_focus()

@@ -14,6 +14,7 @@ load.py         steady writes that are read back and counted, `kvctl load`
 browse.py       a search for keys or items, page by page
 editing.py      a value on its way to an editor and back; `fields.py` for one field
 parts.py        streams and large collections, read and written in parts
+elements.py     their single elements: windows, searches, changes and undo
 copying.py      writes copied values: their modes, siblings, parts and retries
 changes.py      replaces, deletes and renames a key, and undoes a change
 deletions.py    reports a deletion by prefix to the audit trail

@@ -14,7 +14,7 @@ import msgspec
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item, Sibling, Written
 from kvctl.operate.copying import CopiedValue, CopyOptions, write_copy
-from kvctl.operate.parts import fetch_or_describe, is_described
+from kvctl.operate.parts import fetch_without_pages
 from kvctl.output import show
 from kvnode.protocol import requests
 from kvnode.protocol.transactions import KeyStep, Transact
@@ -37,7 +37,7 @@ class KeyChange(NamedTuple):
         if not self.before.found:
             client.delete(key, if_match=context, mode=mode)
             return
-        if is_described(self.before):
+        if self.before.is_description:
             raise Invalid("a stream, or a collection of more than 1 MB, cannot be brought back")
         now_ms = time.time_ns() // 1_000_000
         values = [value for value in self.before.siblings if not 0 < value.expires_at <= now_ms]
@@ -62,12 +62,12 @@ def replace_value(
 
 def rename(client: Client, key: bytes, new_key: bytes) -> None:
     """Move a value to an unused name. In mode `strong` that is atomic. Raises `KvError`."""
-    item = fetch_or_describe(client, key)
+    item = fetch_without_pages(client, key)
     if not item.found:
         raise Invalid("the key has no value any more")
     if len(item.siblings) > 1:
         raise Invalid("the key has siblings: merge them first")
-    target = fetch_or_describe(client, new_key)
+    target = fetch_without_pages(client, new_key)
     if target.found:
         raise Invalid(f"{show(new_key)} exists already")
     if item.register:

@@ -22,7 +22,6 @@ from msgspec.structs import replace
 from kvctl.client.errors import Conflict, Invalid
 from kvctl.client.items import Item, Sibling
 from kvctl.operate.changes import KeyChange, replace_value
-from kvctl.operate.parts import is_described
 from kvnode.protocol.redis.kinds import KIND_NAMES, by_score, pack_collection
 from kvnode.protocol.types import pack_meta
 
@@ -54,7 +53,7 @@ class ValueDraft:
 
     def __init__(self, item: Item, mode: str | None = None, new_kind: str = "string") -> None:
         """`new_kind` is the type of the value if the key has none yet."""
-        assert not is_described(item), "a description would be saved as the value"
+        assert not item.is_description, "a description would be saved as the value"
         self.item, self._mode = item, mode
         self.kind = "string"
         values = [sibling.value for sibling in item.siblings]
@@ -100,6 +99,29 @@ def _count_lines(text: bytes, start: bytes) -> int:
 def score_text(score: float) -> bytes:
     """A score as an editor gets it."""
     return str(_plain(score)).encode()
+
+
+def entry_text(fields: tuple[bytes, ...]) -> bytes:
+    """The entry of a stream as an editor gets it: a JSON object, or an array if a field repeats."""
+    pairs = dict(zip(fields[::2], fields[1::2], strict=True))
+    return _to_json(pairs if 2 * len(pairs) == len(fields) else fields)
+
+
+def entry_fields(content: bytes) -> tuple[bytes, ...]:
+    """The reverse of `entry_text`. Raises `Invalid`."""
+    rule = "an entry is a JSON object of one field or more, whose values are text in quotes"
+    try:
+        found = json.loads(content.decode("utf-8-sig"), object_pairs_hook=_flattened)
+        fields = tuple(map(_text, found)) if isinstance(found, list) else ()
+    except (ValueError, TypeError, RecursionError) as error:
+        raise Invalid(f"{rule}: {error}") from None
+    if not fields or len(fields) % 2:
+        raise Invalid(rule)
+    return fields
+
+
+def _flattened(pairs: list[tuple[str, Any]]) -> list[Any]:
+    return [part for pair in pairs for part in pair]
 
 
 def _plain(part: bytes | float) -> str | float:

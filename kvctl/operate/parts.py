@@ -12,11 +12,12 @@ import secrets
 import tempfile
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
 
+from kvctl.client.blocking import Client, fetch_in_detail
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item, Sibling
 from kvctl.client.requests import key_bytes, ttl_ms_of
@@ -25,12 +26,10 @@ from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.messages import Transact, Written
 from kvnode.protocol.redis.kinds import LIST, STREAM, joined, pack_collection, unpack_collection
 from kvnode.protocol.redis.pages import FIRST_PART, NO_SINGLE_VALUE, TOO_MUCH_AT_ONCE, kind_of
+from kvnode.protocol.requests import PAGED_DESCRIBED, WHOLE_OR_DESCRIBED
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import pack_meta
-
-if TYPE_CHECKING:
-    from kvctl.client.blocking import Client
 
 PART_BYTES, READ_TRIES, STEP_S = 512 * 1024, 5, 60
 DRAFT_MS = 600_000
@@ -131,29 +130,34 @@ def is_no_single_value(outcome: object) -> bool:
     return isinstance(outcome, Invalid) and NO_SINGLE_VALUE in outcome.message
 
 
-def fetch_or_describe(client: Client, key: bytes, mode: str | None = None) -> Item:
+def fetch_or_describe(
+    client: Client, key: bytes, mode: str | None = None, detail: int = WHOLE_OR_DESCRIBED
+) -> Item:
     """`Client.fetch`, with a description in place of such a value. Raises `KvError`."""
     try:
-        return client.fetch(key, mode=mode)
+        return fetch_in_detail(client, key, detail, mode=mode)
     except Invalid as error:
         if not is_no_single_value(error):
             raise
+    # A node before 0.6.0 describes only in a scan.
     found = [item for item in client.scan(key, limit=1) if item.key == key]
     return found[0] if found else client.fetch(key, mode=mode)
 
 
-def is_described(item: Item) -> bool:
-    """Whether an item has a description in place of its value."""
-    return any(value.is_description for value in item.siblings)
+def fetch_without_pages(client: Client, key: bytes, mode: str | None = None) -> Item:
+    """The same with a description of every collection that has pages. Raises `KvError`."""
+    return fetch_or_describe(client, key, mode, PAGED_DESCRIBED)
 
 
-def excerpt_of(client: Client, key: bytes, count: int) -> Item | None:
-    """About so many elements of a large collection, as if they were all. Raises `KvError`."""
-    (reply,) = _run(client, [KeyStep(key, b"kv:part", (b"", b"%d" % count))])
-    if reply is None:
-        return None
-    item = Item(key, b"", register=True, db=client.db)
-    item.siblings = (as_part(reply[2]),)
+def fetch_to_edit(client: Client, key: bytes, mode: str | None = None) -> Item:
+    """`Client.fetch` for an editor. Raises `KvError`."""
+    item = fetch_or_describe(client, key, mode)
+    if item.is_description:
+        raise Invalid(
+            "a stream, or a collection of more than 1 MB, is edited one element at a time, "
+            "on its page in the console",
+            "kvctl dashboard, then :key KEY",
+        ).about(key)
     return item
 
 

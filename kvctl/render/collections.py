@@ -6,7 +6,8 @@ import math
 
 import msgspec
 
-from kvnode.protocol.redis.kinds import STREAM, kind_name, unpack_collection
+from kvctl.client.elements import id_text
+from kvnode.protocol.redis.kinds import DESCRIBED, STREAM, kind_name, unpack_collection
 from kvnode.protocol.types import unpack_meta
 
 
@@ -21,9 +22,7 @@ def _plain(item: bytes | float, errors: str) -> str | float:
 def stream_entries(part: bytes) -> dict[bytes, list[bytes]]:
     """The entries in a part of a stream, by their ids as Redis prints them."""
     entries = unpack_collection(STREAM, part).entries
-    return {
-        b"%d-%d" % divmod(int.from_bytes(at), 1 << 64): fields for at, fields in entries.items()
-    }
+    return {id_text(at): fields for at, fields in entries.items()}
 
 
 def as_json(value: bytes, meta: int, errors: str = "backslashreplace") -> bytes:
@@ -42,6 +41,18 @@ def as_json(value: bytes, meta: int, errors: str = "backslashreplace") -> bytes:
 
 
 def readable(value: bytes, meta: int) -> bytes:
-    """A string as it is, and a collection as its kind and its JSON."""
+    """A string as it is, and a collection as its kind and its JSON. A description is in brackets."""
+    if meta & DESCRIBED:
+        return b"(%b)" % value
     text = as_json(value, meta) if meta else b""
     return b"%b %b" % (kind_name(unpack_meta(meta)[0]).encode(), text) if text else value
+
+
+def quoted(text: str, meta: int) -> str:
+    """What `readable` has made, in quotes unless it is a description."""
+    return text if meta & DESCRIBED else f'"{text}"'
+
+
+def description_field(meta: int) -> dict[str, bool]:
+    """The field by which JSON marks a description."""
+    return {"is_description": True} if meta & DESCRIBED else {}

@@ -22,7 +22,7 @@ from kvctl.output import (
     text_or_base64,
     utc,
 )
-from kvctl.render.collections import readable
+from kvctl.render.collections import description_field, readable
 from kvnode.protocol import requests as m
 from kvnode.protocol.types import MODES, unpack_meta
 
@@ -101,6 +101,7 @@ def sibling_json(sibling: Sibling) -> Object:
         "dot": dot_json(sibling.actor, sibling.time),
         "written_at": utc(sibling.written_at),
         "expires_at": utc(sibling.expires_at or None),
+        **description_field(sibling.meta),
     } | ({} if sibling.kind == "string" else {"kind": sibling.kind})
 
 
@@ -114,7 +115,8 @@ def _values_json(item: Item) -> Object:
     siblings = item.siblings
     value, encoding = text_or_base64(siblings[0].value) if len(siblings) == 1 else (None, "utf-8")
     listed = [sibling_json(s) for s in siblings]
-    return {**key_fields(item.key), "value": value, "encoding": encoding, "siblings": listed}
+    fields = {**key_fields(item.key), "value": value, "encoding": encoding, "siblings": listed}
+    return {**fields, "is_description": True} if item.is_description else fields
 
 
 def get_view(item: Item) -> View:

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 import msgspec
 
 from kvctl.output import Object, show, text_or_base64, utc
-from kvctl.render.collections import readable
+from kvctl.render.collections import description_field, quoted, readable
 from kvctl.render.dots import BallotNames, Dot, DotNames
 from kvctl.render.keys import dot_json
 from kvnode.protocol import requests as m
@@ -40,6 +40,7 @@ def register_json(register: m.RegisterState | None) -> Object | None:
         "value": value,
         "encoding": encoding,
         "tombstone": version.value is None,
+        **description_field(version.meta),
         "written_at": utc(time_to_wall(version.time)),
     }
 
@@ -120,4 +121,6 @@ def _value(version: Version) -> str:
     if version.value is None:
         return "(deleted)"
     text = show(readable(version.value, version.meta))
-    return f'"{text if len(text) <= VALUE_CHARS_MAX else text[: VALUE_CHARS_MAX - 1] + "…"}"'
+    if len(text) > VALUE_CHARS_MAX:
+        text = text[: VALUE_CHARS_MAX - 1] + "…"
+    return quoted(text, version.meta)

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from kvctl.facts.health import span
 from kvctl.output import Object, Table, View, cells, key_fields, show, suggest, tally, utc, word
-from kvctl.render.collections import readable
+from kvctl.render.collections import quoted, readable
 from kvctl.render.dots import LEGEND, Dot, DotNames, by_time, dot_of, dots_in, seen_by
 from kvctl.render.explain import (
     hints_of,
@@ -417,7 +417,7 @@ def _value(version: Version) -> str:
     if version.value is None:
         return "(deleted)"
     value = readable(version.value, version.meta)
-    return f'"{cut(show(value[: 4 * VALUE_CELLS + 4]), VALUE_CELLS)}"'
+    return quoted(cut(show(value[: 4 * VALUE_CELLS + 4]), VALUE_CELLS), version.meta)
 
 
 def _returning(result: str) -> str:

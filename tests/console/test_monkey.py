@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 import pytest
+from redis import Redis
 
 from kvctl.testing import cluster
 from tests.harness.kvctl.browsing import browsing
@@ -26,8 +27,8 @@ def node():
 async def test_every_write_of_random_keys_was_saved_or_confirmed(node, seed, monkeypatch, tmp_path):
     monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
     node.reset()
-    with node.client(timeout=30) as kv:
+    with node.client(timeout=30) as kv, Redis.from_url(node.redis_url, socket_timeout=60) as redis:
         async with browsing(kv) as (app, pilot):
-            monkey = Monkey(seed, kv, app, pilot)
+            monkey = Monkey(seed, kv, redis, app, pilot)
             await monkey.run()
     print(f"seed {seed}: {dict(monkey.writes)}")

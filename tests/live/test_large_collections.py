@@ -13,6 +13,8 @@ from kvctl.backup.file import BackupReader
 from kvctl.console.screens.key import fetch_details
 from kvctl.console.text import values
 from kvctl.operate.changes import rename, replace_value
+from kvctl.operate.elements import read_window
+from kvnode.protocol.redis.elements import WindowQuery
 from kvnode.shell.disk.directory import LOG
 from tests.conftest import Kvctl, eventually
 from tests.harness.fronts.groups import described
@@ -119,7 +121,7 @@ def test_kvctl_treats_a_collection_of_up_to_1_mb_as_a_value(nodes, door, client)
     assert door.hset("twin", "more", 1) == 1
 
     assert next(client.scan("list")).siblings[0].size == 1_200 * 1_003
-    assert "list of 1,200 elements" in nodes.kvctl("get", "list").errors
+    assert [job.encode() for job in nodes.kvctl("get", "list").json] == door.lrange("list", 0, -1)
     for line in ("exists list", "ttl list", "expire zset 1h", "expire list never", "delete stream"):
         nodes.do(line)
     assert (door.ttl("list"), door.ttl("zset") > 0, door.exists("stream")) == (-1, True, 0)
@@ -130,7 +132,7 @@ def test_the_console_shows_renames_and_deletes_a_larger_one(door, client, key) -
     rename(client, key, b"other")
     details = fetch_details(client, b"other")
     assert values.type_of(details.item)[0] == key.decode()
-    assert "00010001" in str(values.value_lines(details.excerpt, 80))
+    assert "00010001" in str(read_window(client, b"other", WindowQuery(count=5)))
     replace_value(client, details.item, None)
     assert not door.exists(key, "other")
 

@@ -25,6 +25,7 @@ from kvctl.cli.line.words import Usage, key_mode, seconds
 from kvctl.client.errors import Invalid, KvError
 from kvctl.effects import Changes, Reads
 from kvctl.operate.editing import ValueDraft
+from kvctl.operate.parts import fetch_to_edit
 from kvctl.output import suggest
 
 
@@ -57,10 +58,10 @@ def incr(
 
 def ttl(ctl: Ctl, key: KeyArg) -> None:
     """Print the remaining time to live of a key. Exits with 5 if it does not exist."""
-    from kvctl.operate.parts import fetch_or_describe
+    from kvctl.operate.parts import fetch_without_pages
     from kvctl.output import Table, View, key_fields, utc
 
-    item = only_value(ctl, fetch_or_describe(ctl.client(), key_bytes(key)))
+    item = only_value(ctl, fetch_without_pages(ctl.client(), key_bytes(key)))
     (value,) = item.siblings
     left = seconds_left(value.expires_at)
     ends = utc(value.expires_at or None)
@@ -83,11 +84,11 @@ def expire(
     ],
 ) -> None:
     """Set or remove the time to live of a key."""
-    from kvctl.operate.parts import fetch_or_describe, is_described, set_lifetime
+    from kvctl.operate.parts import fetch_or_describe, set_lifetime
 
     lifetime = None if after == "never" else seconds(after)
     item = fetch_or_describe(ctl.client(), key_bytes(key))
-    if is_described(item):
+    if item.is_description:
         set_lifetime(ctl.writer(), item.key, lifetime)
         ttl(ctl, key)
         return
@@ -104,7 +105,7 @@ def edit(ctl: Ctl, key: KeyArg, mode: KeyMode = None) -> None:
     siblings are shown together so that you can merge them. If another client has written the key in
     the meantime, nothing is written and your text is kept in a file.
     """
-    item = ctl.client().fetch(key_bytes(key), mode=key_mode(mode))
+    item = fetch_to_edit(ctl.client(), key_bytes(key), key_mode(mode))
     value = ValueDraft(item, mode)
     before = value.content
     draft = Path(tempfile.mkdtemp(prefix="kvctl-edit-")) / "value"

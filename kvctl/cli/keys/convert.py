@@ -11,7 +11,7 @@ import typer
 
 from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.cli.line.words import Usage
-from kvctl.client.admin.conversion import KEEPS, Converted
+from kvctl.client.admin.conversion import KEEPS, Converted, ConvertedCollection
 from kvctl.client.errors import Conflict, KvError
 from kvctl.effects import Changes
 from kvctl.output import Object, Table, View, key_fields, show, text_or_base64
@@ -95,4 +95,5 @@ def _fields(value: bytes) -> Object:
 def _result(one: Converted) -> str:
     if one.changed:
         return "converted"
-    return "no value" if one.value is None else "strong already"
+    has_value = one.value is not None or isinstance(one, ConvertedCollection)
+    return "strong already" if has_value else "no value"

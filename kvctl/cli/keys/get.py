@@ -8,18 +8,22 @@ typer.
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl.cli.line.running import Ctl, key_bytes
 from kvctl.cli.line.words import Usage
-from kvctl.client.errors import Conflict, KvError
+from kvctl.client.blocking import fetch_in_detail, get_many_in_detail
+from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import NotFound
 from kvctl.output import suggest
+from kvnode.protocol.requests import WHOLE_OR_DESCRIBED
 
 if TYPE_CHECKING:
+    from kvctl.cli.keys.largevalues import LargeValues
     from kvctl.client.items import Item, Sibling
+    from kvctl.output import View
 
 
 class Reading(NamedTuple):
@@ -38,57 +42,96 @@ def show_values(ctl: Ctl, keys: Sequence[str], how: Reading | None = None) -> No
     how = how or Reading()
     if how.raw and (how.siblings or ctl.shared.output or len(keys) > 1):
         raise Usage("--raw takes one key, and cannot be used with --siblings or -o")
-    if len(keys) == 1:
-        show_value(ctl, keys[0], how)
-    else:
-        show_rows(ctl, [key_bytes(key) for key in keys], how)
+    try:
+        if len(keys) == 1:
+            show_value(ctl, keys[0], how)
+        else:
+            show_rows(ctl, [key_bytes(key) for key in keys], how)
+    except Invalid as error:
+        from kvctl.operate.parts import is_no_single_value
+
+        if is_no_single_value(error):
+            error.hint = "upgrade the nodes to 0.6.0 or later, or use kvctl export"
+        raise
 
 
 def show_value(ctl: Ctl, key: str, how: Reading) -> None:
     """Print the value of one key."""
     client = ctl.client()
     story = ctl.asks_story or how.explain
-    item = client.fetch(key_bytes(key), r=how.r, mode=how.mode, via=how.via, story=story)
+    item = fetch_in_detail(
+        client, key_bytes(key), WHOLE_OR_DESCRIBED, r=how.r, mode=how.mode, via=how.via, story=story
+    )
     ctl.heard(item.story, explain=how.explain)
     if item.register and how.mode is None and how.r is None:
         note_strays(ctl, item, how)
     # `--raw` goes before a format of the environment or the context.
     as_object = ctl.wants_story and not how.raw
-    if as_object:
-        from kvctl.render.keys import get_view
+    is_undecided = len(item.siblings) > 1 and not how.siblings
+    if as_object or (item.found and not is_undecided):
+        with whole_values(ctl, [item], how) as ((whole,), large):
+            if as_object or (ctl.form == "wide" and not how.raw):
+                from kvctl.render.keys import get_view
 
-        ctl.show(get_view(item))
+                show_view(ctl, get_view(whole), large)
+            else:
+                for value in whole.siblings:
+                    print_pieces(printed(ctl, whole, value, how, large), raw=how.raw)
     if not item.found:
         raise absent(ctl, item, how)
-    if len(item.siblings) > 1 and not how.siblings:
+    if is_undecided:
         raise undecided(item, listed=not as_object)
-    if ctl.form == "wide" and not how.raw:
-        from kvctl.render.keys import get_view
-
-        ctl.show(get_view(item))
-    elif not as_object:
-        print_values([printed(ctl, item, value, how) for value in item.siblings], raw=how.raw)
 
 
-def printed(ctl: Ctl, item: Item, value: Sibling, how: Reading) -> bytes:
+@contextmanager
+def whole_values(
+    ctl: Ctl, items: list[Item], how: Reading
+) -> Iterator[tuple[list[Item], LargeValues | None]]:
+    """Items to print, and the values that were only described. Raises `Conflict` if one has changed."""
+    if not any(item.is_description for item in items):
+        yield items, None
+        return
+    from kvctl.cli.keys.largevalues import LargeValues
+
+    with closing(LargeValues(ctl.client(), how.r, how.mode, how.via)) as large:
+        yield [large.read(item) for item in items], large
+        large.check_one_moment()
+
+
+def show_view(ctl: Ctl, view: View, large: LargeValues | None) -> None:
+    """Print a view of what `whole_values` has given."""
+    if large is None:
+        ctl.show(view)
+    else:
+        large.show(ctl, view)
+
+
+def printed(
+    ctl: Ctl, item: Item, value: Sibling, how: Reading, large: LargeValues | None
+) -> Iterable[bytes]:
     """A value as `get` prints it. Programs get the packed bytes of a hash, and with `--raw` of all."""
     if value.kind == "string":
-        return value.value
-    if value.is_hash and (how.raw or not sys.stdout.isatty()):
+        return [value.value]
+    is_packed = how.raw or (value.is_hash and not sys.stdout.isatty())
+    if value.is_hash and is_packed:
         ctl.note(
             suggest("a hash of a Redis client: redis-cli hgetall {} shows its fields", item.key)
         )
-        return value.value
+    else:
+        ctl.note(f"a {value.kind} of a Redis client, {'packed' if is_packed else 'as JSON'}")
+    if large is not None and (spooled := large.by_placeholder.get(value.value)):
+        return spooled.packed() if is_packed else spooled.json()
     from kvctl.render.collections import as_json
 
-    ctl.note(f"a {value.kind} of a Redis client, {'packed' if how.raw else 'as JSON'}")
-    return value.value if how.raw else as_json(value.value, value.meta)
+    return [value.value if is_packed else as_json(value.value, value.meta)]
 
 
 def note_strays(ctl: Ctl, item: Item, how: Reading) -> None:
     """Say so if a strong key has values of mode `eventual` beside it, which a plain get leaves out."""
     with suppress(KvError):
-        local = ctl.client().fetch(item.key, r=1, mode="eventual", via=how.via)
+        local = fetch_in_detail(
+            ctl.client(), item.key, WHOLE_OR_DESCRIBED, r=1, mode="eventual", via=how.via
+        )
         if item.record[0] in local.record and local.siblings != item.siblings:
             text = "a value of mode eventual stands beside this strong key: kvctl convert {}"
             ctl.note(suggest(text, item.key))
@@ -119,26 +162,48 @@ def undecided(item: Item, *, listed: bool) -> Conflict:
     return Conflict(text, "merge the values, and put the result with this context")
 
 
-def print_values(values: Sequence[bytes], *, raw: bool) -> None:
-    """Print values as bytes. On a terminal they are escaped, so that no value can control it."""
+def print_pieces(pieces: Iterable[bytes], *, raw: bool) -> None:
+    """Print one value as bytes. On a terminal it is escaped, so that it cannot control that."""
     escaped = sys.stdout.isatty() and not raw
     sys.stdout.flush()
-    for value in values:
+    for piece in pieces:
         if escaped:
             from kvctl.output import show
 
-            value = show(value).encode("utf-8", "backslashreplace")
-        sys.stdout.buffer.write(value if raw else value + b"\n")
+            piece = show(piece).encode("utf-8", "backslashreplace")
+        sys.stdout.buffer.write(piece)
+    if not raw:
+        sys.stdout.buffer.write(b"\n")
     sys.stdout.buffer.flush()
+
+
+def rows_view(items: Sequence[Item], form: str) -> View:
+    """The view of several keys."""
+    from kvctl.output import Table, View
+    from kvctl.render.keys import item_json, scan_row
+
+    found = [item for item in items if item.found]
+    lines = [item_json(item) for item in items]
+    return View(
+        "get" if form == "jsonl" else "get.many",
+        {"items": lines, "count": len(found)},
+        Table(("KEY", "VALUE"), tuple(scan_row(item)[:2] for item in found)),
+        lines=lines,
+    )
 
 
 def show_rows(ctl: Ctl, keys: Sequence[bytes], how: Reading) -> None:
     """Print a row for each key that has a value, in the order in which they were named."""
-    from kvctl.output import Table, View, show
-    from kvctl.render.keys import item_json, scan_row
+    from kvctl.output import show
 
-    told = ctl.client().get_many(
-        keys, r=how.r, mode=how.mode, via=how.via, story=ctl.asks_story or how.explain
+    told = get_many_in_detail(
+        ctl.client(),
+        keys,
+        WHOLE_OR_DESCRIBED,
+        r=how.r,
+        mode=how.mode,
+        via=how.via,
+        story=ctl.asks_story or how.explain,
     )
     items: list[Item] = []
     errors: list[KvError] = []
@@ -150,16 +215,8 @@ def show_rows(ctl: Ctl, keys: Sequence[bytes], how: Reading) -> None:
         else:
             ctl.heard(item.story, explain=how.explain)
             items.append(item)
-    found = [item for item in items if item.found]
-    lines = [item_json(item) for item in items]
-    ctl.show(
-        View(
-            "get" if ctl.form == "jsonl" else "get.many",
-            {"items": lines, "count": len(found)},
-            Table(("KEY", "VALUE"), tuple(scan_row(item)[:2] for item in found)),
-            lines=lines,
-        )
-    )
+    with whole_values(ctl, items, how) as (whole, large):
+        show_view(ctl, rows_view(whole, ctl.form), large)
     if errors:
         raise errors[0]
     missing = [item for item in items if not item.found]

@@ -55,7 +55,7 @@ def tables(ctl: Ctl) -> None:
 
 def show_item(ctl: Ctl, table: str, parts: Sequence[str], *, raw: bool) -> None:
     """Print an item as JSON. Raises `NotFound`."""
-    from kvctl.cli.keys.get import print_values
+    from kvctl.cli.keys.get import print_pieces
     from kvctl.client.items import NotFound
     from kvctl.operate.tables import fetch_item, locate
     from kvctl.output import show
@@ -65,7 +65,8 @@ def show_item(ctl: Ctl, table: str, parts: Sequence[str], *, raw: bool) -> None:
     if (ctl.wants_story or ctl.form == "wide") and not raw:
         ctl.show(get_view(item))
     else:
-        print_values([sibling.value for sibling in item.siblings], raw=raw)
+        for sibling in item.siblings:
+            print_pieces([sibling.value], raw=raw)
     if not item.found:
         raise NotFound(f"there is no item {show(item.key)}", item)
 

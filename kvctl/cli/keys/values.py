@@ -40,6 +40,7 @@ from kvctl.effects import Changes, Destroys, Parameters, Reads
 from kvctl.output import suggest
 from kvnode.config import PAIR_BYTES_CEILING
 from kvnode.protocol.limits import PAIR_SETTING
+from kvnode.protocol.requests import NO_VALUES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -84,7 +85,7 @@ def get(
     """Print the value of one or more keys.
 
     Siblings are concurrent writes to one key. Exits with 5 if a key does not exist, and with 7 if
-    it has siblings and --siblings is not given.
+    it has siblings and --siblings is not given, or if a large collection keeps changing.
     """
     how = Reading(count(r, "r"), key_mode(mode), siblings, raw, via, explain)
     if table is None:
@@ -326,9 +327,11 @@ def each(
     ctl: Ctl, keys: list[str], r: str | None, mode: str | None
 ) -> Iterable[tuple[bytes, bool]]:
     """Whether each of these keys has a value. Raises the error of the first that cannot be read."""
+    from kvctl.client.blocking import get_many_in_detail
     from kvctl.operate.parts import is_no_single_value
 
-    for key, item in ctl.client().get_many(map(key_bytes, keys), r=r, mode=mode).items():
+    found = get_many_in_detail(ctl.client(), map(key_bytes, keys), NO_VALUES, r=r, mode=mode)
+    for key, item in found.items():
         if isinstance(item, KvError) and not is_no_single_value(item):
             raise item
         assert isinstance(key, bytes)

@@ -33,7 +33,7 @@ from kvctl.client.items import Item, Sibling, Written
 from kvctl.client.session import Session
 from kvnode.protocol.context import decode_context, encode_context, join
 from kvnode.protocol.redis.databases import stored_key
-from kvnode.protocol.requests import Get, Put
+from kvnode.protocol.requests import WHOLE_OR_DESCRIBED, Get, Put
 from kvnode.protocol.types import AUTHOR_BIT, CLIENT_DELETE, Actor, Past, missed_deletes
 
 KEEPS = ("strong", "eventual")
@@ -52,6 +52,10 @@ class Converted(NamedTuple):
     """False if the key had no value of mode `eventual`."""
 
 
+class ConvertedCollection(Converted):
+    """The same for a stream, or a collection of more than 1 MB. It stays, and `value` is None."""
+
+
 Request: TypeAlias = Callable[[Session, int], Get | Put]
 """Makes a request from a session and a timeout in milliseconds."""
 
@@ -61,8 +65,10 @@ def steps(key: bytes, keep: str | None) -> Generator[Request, Call, Converted]:
     done: Converted | None = None
     copy: tuple[Sibling, Past] | None = None
     while True:
-        register = requests.item_of((yield partial(requests.get, key=key, mode="strong")))
+        register = requests.item_of((yield partial(read_register, key=key)))
         versions = requests.item_of((yield partial(read_versions, key=key)))
+        if register.is_description:
+            return (yield from _beside_collection(versions, register, keep))
         seen = join(versions.record)
         if versions.found:
             new, result = choose(versions, register, None if done else keep)
@@ -81,6 +87,24 @@ def steps(key: bytes, keep: str | None) -> Generator[Request, Call, Converted]:
             done = done and result._replace(dropped=done.dropped)
         requests.written_of((yield partial(delete_versions, key=key, seen=seen)))
         done = done or result
+
+
+def _beside_collection(
+    versions: Item, register: Item, keep: str | None
+) -> Generator[Request, Call, Converted]:
+    """Drop what stands beside a large collection. That itself is never dropped: it could not be printed."""
+    key = register.key
+    if not versions.found and not missed_deletes(versions.record, register.record):
+        return ConvertedCollection(key, None, (), changed=False)
+    if keep != "strong":
+        text = (
+            f"the key has a large {register.siblings[0].kind} in mode strong, and was written in "
+            "mode eventual: keep strong, or delete it in mode strong first"
+        )
+        raise Conflict(text, "kvctl convert KEY --keep strong").about(key)
+    requests.written_of((yield partial(delete_versions, key=key, seen=join(versions.record))))
+    dropped = tuple(sibling.value for sibling in versions.siblings)
+    return ConvertedCollection(key, None, dropped, changed=True)
 
 
 def _was_deleted(version: Sibling, versions: Item) -> bool:
@@ -133,6 +157,11 @@ def _settle_delete(
         raise error.about(key)
     requests.written_of((yield partial(write_register, register=register, value=None)))
     return Converted(key, None, () if raced else (value,), changed=not raced)
+
+
+def read_register(session: Session, timeout_ms: int, key: bytes) -> Get:
+    """The first request of step 1."""
+    return requests.get(session, timeout_ms, key, mode="strong", detail=WHOLE_OR_DESCRIBED)
 
 
 def read_versions(session: Session, timeout_ms: int, key: bytes) -> Get:

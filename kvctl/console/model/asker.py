@@ -18,6 +18,7 @@ from kvctl.client.errors import KvError
 from kvctl.client.items import Item
 from kvctl.client.watching import KeyWatch
 from kvctl.target import Target
+from kvnode.protocol.requests import PAGED_DESCRIBED
 
 ASK_S = 3.0
 WATCH_PAUSE_S = 0.2
@@ -69,7 +70,8 @@ class Asker:
         def run(target: Target) -> None:
             while not stop.is_set():
                 with suppress(KvError), target.client(ASK_S) as connected:
-                    client, state = connected.database(db), KeyWatch(key)
+                    client = connected.database(db)
+                    state = KeyWatch(key, detail=PAGED_DESCRIBED)
                     while not stop.wait(WATCH_PAUSE_S):
                         for item in next_changes(client, state):
                             with suppress(RuntimeError):  # the console has closed

@@ -11,12 +11,13 @@ from collections.abc import Coroutine
 from typing import Any, NamedTuple
 
 from kvctl.operate.changes import KeyChange
+from kvctl.operate.elements import ElementChange
 
 
 class Undoable(NamedTuple):
     """A change, and the message that reported it."""
 
-    change: KeyChange
+    change: KeyChange | ElementChange
     text: str
 
 
@@ -25,6 +26,7 @@ class Writes:
 
     def __init__(self) -> None:
         self.last: Undoable | None = None
+        self.begun = 0
         self._running: set[asyncio.Task[None]] = set()
         self._turn = asyncio.Lock()
 
@@ -35,6 +37,7 @@ class Writes:
 
     async def run(self, write: Coroutine[Any, Any, None]) -> None:
         """Wait for a write. Cancelling the caller does not cancel it."""
+        self.begun += 1
         task = asyncio.create_task(self._in_turn(write))
         self._running.add(task)
         task.add_done_callback(self._running.discard)

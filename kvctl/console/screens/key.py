@@ -10,6 +10,7 @@ import asyncio
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
 from typing import ClassVar
 
 from textual import work
@@ -18,32 +19,40 @@ from textual.content import Content
 from textual.widget import Widget
 
 from kvctl.client.blocking import Client
-from kvctl.client.errors import KvError
+from kvctl.client.errors import Invalid, KvError
 from kvctl.client.items import Item
 from kvctl.console import keyactions
 from kvctl.console.actions import Action
 from kvctl.console.board import Board
+from kvctl.console.elementtable import ElementTable
 from kvctl.console.keymap import Key, bindings
 from kvctl.console.model.view import ClusterView
 from kvctl.console.questionpage import AGAIN, QuestionPage
 from kvctl.console.text import values
+from kvctl.console.text.elements import GO_TO
 from kvctl.console.text.figures import clock
 from kvctl.console.text.replicas import KeyDetails, key_lines, owners_line, sameness
-from kvctl.console.widgets.dialogs import TextDialog
+from kvctl.console.widgets.dialogs import Form, TextDialog
 from kvctl.console.widgets.pane import Pane, Text
 from kvctl.console.widgets.table import Column, KeyTable, Row
 from kvctl.console.widgets.tones import Cell, Line, cut_middle, wrapped
 from kvctl.local.dotlog import remember_dots
+from kvctl.operate.elements import ElementDraft
 from kvctl.operate.fields import FieldDraft, FieldName, field_names
-from kvctl.operate.parts import excerpt_of, fetch_or_describe, is_described
+from kvctl.operate.parts import fetch_or_describe, fetch_without_pages
 from kvctl.operate.replicas import explain_sides
 from kvctl.output import show
 from kvctl.render.explain import dots_of
 from kvctl.render.register import is_register
 from kvctl.render.why import combined
+from kvnode.protocol.redis.kinds import COLLECTIONS, DESCRIBED, STREAM
+from kvnode.protocol.redis.pages import kind_of
 
 TITLE_CELLS = 24
 """What the frame and the other words of a title take."""
+WHOLE_ROWS_MAX = 500
+"""A collection with pages and more elements is read in windows."""
+SEARCH_HINT = "text that elements must contain, or !text; enter searches them all"
 ACTS = (
     Key(
         id="other_view",
@@ -70,6 +79,14 @@ ACTS = (
         about="write one value that replaces all siblings",
         show=True,
     ),
+    Key(
+        id="go_to_element",
+        keys="J",
+        action="go_to",
+        label="Go to",
+        about="go to an index, a name, a score or an id of a large collection",
+        show=True,
+    ),
     AGAIN,
 )
 
@@ -78,11 +95,11 @@ def fetch_details(client: Client, key: bytes) -> KeyDetails:
     """Fetch all replicas of a key, and what a read returns."""
     sides = tuple(explain_sides(client, key))
     explained, item, problem = combined(sides), None, ""
-    excerpt = None
+    mode = "strong" if is_register(explained) else "eventual"
     try:
-        item = fetch_or_describe(client, key, "strong" if is_register(explained) else "eventual")
-        if is_described(item):
-            excerpt = excerpt_of(client, key, values.PREVIEW_ROWS)
+        item = fetch_without_pages(client, key, mode)
+        if item.is_description and values.described_length(item) <= WHOLE_ROWS_MAX:
+            item = fetch_or_describe(client, key, mode)
     except KvError as error:
         problem = error.message
     return KeyDetails(
@@ -92,7 +109,6 @@ def fetch_details(client: Client, key: bytes) -> KeyDetails:
         wall_ms=time.time_ns() // 1_000_000,
         sides=sides,
         problem=problem,
-        excerpt=excerpt,
         earlier=remember_dots(client.db, key, dots_of(explained)),
     )
 
@@ -102,7 +118,7 @@ class KeyPage(QuestionPage[KeyDetails]):
 
     NAME = "key"
     NOUN = "Key"
-    FOCUS = "#key, #fields"
+    FOCUS = "#key, #fields, #elements"
     FOLLOWS = True
     """Whether the value is read again when it changes."""
     BINDINGS: ClassVar[list[BindingType]] = bindings(ACTS)
@@ -117,6 +133,7 @@ class KeyPage(QuestionPage[KeyDetails]):
         self._drawn: object = None
         self._fields: dict[str, FieldName] = {}
         """The rows on the screen, by their keys in the table."""
+        self._elements = ElementTable(board, self.db)
         self.closed = asyncio.Event()
         self._stop_watch: threading.Event | None = None
         self._latest: Item | None = None
@@ -142,7 +159,7 @@ class KeyPage(QuestionPage[KeyDetails]):
             latest, self._latest = self._latest, None
             shown = None if isinstance(self.answer, str) else self.answer.item
             if shown is None or shown.siblings != latest.siblings:
-                self.action_again()
+                self._ask()
 
     def _on_watched(self, item: Item) -> None:
         if self._stop_watch is not None:
@@ -154,6 +171,7 @@ class KeyPage(QuestionPage[KeyDetails]):
         yield Text(id="key-facts", classes="frame")
         yield Pane(id="key")
         yield KeyTable((Column(""),), id="fields", opens="field")
+        yield self._elements
 
     def question(self, client: Client) -> KeyDetails:
         """Fetch all replicas of the key, and what a read returns."""
@@ -207,16 +225,23 @@ class KeyPage(QuestionPage[KeyDetails]):
 
     def _draw(self, title: str) -> None:
         pane, fields = self.query_one("#key", Pane), self.query_one("#fields", KeyTable)
+        self._renew_elements()
         table = values.table_of(self.item) if self.item and not self.replicas else None
-        shown, hidden = (pane, fields) if table is None else (fields, pane)
-        had_focus = self.focused in (hidden, None)
-        shown.display, hidden.display = True, False
+        shown: Widget = pane if table is None else fields
+        if self._browses:
+            shown = self._elements
+        panels = pane, fields, self._elements
+        had_focus = self.focused is not shown and self.focused in (*panels, None)
+        for panel in panels:
+            panel.display = panel is shown
+        self.filters_while_typing = not self._browses
         if had_focus:
             self.take_focus()
         other = "value" if self.replicas else "replicas"
-        shown.border_title = Content.assemble(title, (f"  v: {other}", "not bold dim"))
+        hints = "  /: search  J: go to" if self._browses else ""
+        shown.border_title = Content.assemble(title, (f"{hints}  v: {other}", "not bold dim"))
         self._fields = {}
-        if table is None or self.item is None:
+        if table is None or self.item is None or self._browses:
             pane.border_subtitle = f"asked {clock(self.answered_ms)}" if self.answered_ms else None
             pane.show(self._lines(self.size.width - 5))
         else:
@@ -229,17 +254,68 @@ class KeyPage(QuestionPage[KeyDetails]):
             fields.show([_field_row(key, row, table.titles) for key, row in rows])
         self.refresh_bindings()
 
+    def _renew_elements(self) -> None:
+        """A collection stays in the table of windows when it shrinks, and while it cannot be read."""
+        if isinstance(self.answer, str) or self.answer.item is None:
+            kind = self._elements.kind
+        elif self.item is None or len(self.item.siblings) > 1:
+            kind = 0
+        else:
+            kind = kind_of(self.item.siblings[0].meta) & ~DESCRIBED
+            if not self.item.is_description and kind != self._elements.kind:
+                kind = 0
+        if kind in COLLECTIONS:
+            self._elements.open(self.key, kind)
+        elif self._elements.kind:
+            self._elements.close()
+
+    @property
+    def _browses(self) -> bool:
+        return bool(self._elements.kind) and not self.replicas
+
+    def filter_hint(self) -> str:
+        """Return what the prompt for a filter asks for."""
+        return SEARCH_HINT if self._browses else super().filter_hint()
+
+    def filter(self, text: str) -> None:
+        """Search in a large collection, or filter the rows of a small one."""
+        table = self._elements if self._browses else self.query_one("#fields", KeyTable)
+        table.filter(text)
+
+    def end_prompt(self) -> bool:
+        """Close the prompt, or else stop a search, or else end it."""
+        return super().end_prompt() or (self._browses and self._elements.stop_search())
+
+    def action_again(self) -> None:
+        """Read the key again, and repeat a search."""
+        super().action_again()
+        self._elements.filter(self._elements.search_text)
+
+    @work
+    async def action_go_to(self) -> None:
+        """Ask for a position in a large collection, and move the cursor there."""
+        kind = self._elements.kind
+        if not kind:
+            return
+        name, about = GO_TO[kind]
+        form = await self.app.push_screen_wait(Form("Go to", [(name, "", about)], "Go"))
+        if form and kind == self._elements.kind:
+            try:
+                self._elements.go_to(form[name])
+            except Invalid as error:
+                self.board.say(error.message, "bad")
+
+    def _selected_element(self) -> ElementDraft | None:
+        seen = self._elements.selected
+        if self.item is None or seen is None:
+            return None
+        return ElementDraft(self.item, self._elements.kind, seen)
+
     def _lines(self, width: int) -> list[Line]:
         if isinstance(self.answer, str):
             return wrapped(((self.answer, "dim"),), width)
         if self.replicas:
             return key_lines(self.key, self.answer, width, low=self.has_class("-low"))
-        if self.answer.excerpt is not None:
-            note = f"At most {values.PREVIEW_ROWS} are shown. Use a Redis client to change them."
-            return [
-                *wrapped(((note, "dim"),), width),
-                *values.value_lines(self.answer.excerpt, width),
-            ]
         if self.item is not None:
             return values.value_lines(self.item, width)
         why = self.answer.problem or "It was never written, was deleted, or has expired"
@@ -254,6 +330,10 @@ class KeyPage(QuestionPage[KeyDetails]):
         """Return False for keys that need a value, or siblings, where there are none."""
         needed = {"expire": 1, "delete": 1, "rename": 1, "merge": 2}.get(action, 0)
         if needed > (len(self.item.siblings) if self.item else 0):
+            return False
+        if action == "go_to":
+            return self._browses
+        if action == "put" and self._elements.kind == STREAM:
             return False
         return super().check_action(action, parameters)
 
@@ -273,28 +353,47 @@ class KeyPage(QuestionPage[KeyDetails]):
 
     def on_key_table_row_selected(self, event: KeyTable.RowSelected) -> None:
         """Edit a field, or show it in full where it cannot be edited."""
+        if self._browses:
+            self._open_element()
+            return
         field = self._fields.get(event.key)
         if self.item is None or field is None:
             return
         if self.check_action("edit", ()):
             self._change(keyactions.edit_field, FieldDraft(self.item, field))
         else:
-            content = self.field_content(self.item, field)
-            lines = values.string_lines(content, min(self.size.width, 110) - 5)
-            self.app.push_screen(TextDialog(event.table.cell(event.key, 0), lines))
+            self._show_in_full(event.table.cell(event.key, 0), self.field_content(self.item, field))
+
+    def _open_element(self) -> None:
+        draft = self._selected_element()
+        if draft is None or draft.field is None:
+            return
+        if self.check_action("edit", ()):
+            self._change(keyactions.edit_field, draft)
+        else:
+            self._show_in_full(values.cell_text(draft.field.name), draft.content)
+
+    def _show_in_full(self, title: str, content: bytes) -> None:
+        lines = values.string_lines(content, min(self.size.width, 110) - 5)
+        self.app.push_screen(TextDialog(title, lines))
 
     def _change(self, action: Callable[..., Awaitable[None]], *arguments: object) -> None:
         """Run one of `keyactions`, and read the key again."""
 
         async def change() -> None:
+            begun = self.board.writes.begun
             await action(self, *arguments)
-            self.action_again()
+            self._ask()
+            if self.board.writes.begun != begun:
+                self._elements.search_again_nearby()
 
         self.run_worker(change())
 
     def action_edit(self) -> None:
-        """Edit the whole value, or merge its siblings."""
-        if self.item is None or self.waiting or is_described(self.item):
+        """Edit the whole value, or merge its siblings. Of a large collection, edit one element."""
+        if self._browses:
+            self._open_element()
+        elif self.item is None or self.waiting or self.item.is_description:
             self._change(keyactions.edit_key, self.db, self.key)
         else:
             self._change(keyactions.edit_item, self.item)
@@ -303,8 +402,11 @@ class KeyPage(QuestionPage[KeyDetails]):
 
     def action_put(self) -> None:
         """Add a field to the collection on the screen, or else edit the value."""
-        if self._fields:
-            self._change(keyactions.add_field, self.item)
+        if self.item is not None and self._browses:
+            new = partial(ElementDraft, self.item, self._elements.kind, None)
+            self._change(keyactions.add_field, self.item, new)
+        elif self.item is not None and self._fields:
+            self._change(keyactions.add_field, self.item, partial(FieldDraft, self.item))
         else:
             self.action_edit()
 
@@ -318,8 +420,12 @@ class KeyPage(QuestionPage[KeyDetails]):
         if self.item is None:
             return
         field = self._fields.get(self.query_one("#fields", KeyTable).cursor_key)
-        if field is not None:
-            self._change(keyactions.delete_field, FieldDraft(self.item, field))
+        window = self._elements.window
+        if self._browses and (window is None or window.length):
+            if draft := self._selected_element():
+                self._change(keyactions.delete_field, draft, window.length if window else 0)
+        elif field is not None:
+            self._change(keyactions.delete_field, FieldDraft(self.item, field), len(self._fields))
         elif not self._fields:
             self._change(keyactions.delete_key, self.item)
 

@@ -106,7 +106,7 @@ class Keys(Page):
     """The keys that a search has found so far."""
 
     FILTER_HINT = "a prefix, or a pattern such as user:*:cart; enter searches"
-    FILTERS_WHILE_TYPING = False
+    filters_while_typing = False
     NAME = "keys"
     FOCUS = "#keys"
     BINDINGS: ClassVar[list[BindingType]] = bindings(ACTS)

@@ -15,6 +15,7 @@ help.py       the keys of a page, and what its words mean, from `words.py`
 figures.py    numbers, sizes and times in the form people read
 summary.py    a whole recording in figures
 values.py     a value as JSON, text, a table or hex
+elements.py   the rows of a large collection
 replicas.py   the replicas of a key side by side
 report.py     the same as an HTML file
 """

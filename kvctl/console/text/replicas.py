@@ -53,8 +53,6 @@ class KeyDetails(Struct, frozen=True):
     """Why the read failed."""
     earlier: Sequence[Dot] = ()
     """The writes that have been shown so far. They keep their names."""
-    excerpt: Item | None = None
-    """Some elements, if `item` only describes a large collection."""
 
 
 def owners_line(explained: m.Explained) -> Line:

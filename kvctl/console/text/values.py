@@ -15,25 +15,29 @@ import msgspec
 from rich.cells import chop_cells
 
 from kvctl.client.items import Item, Sibling
-from kvctl.console.widgets.tones import Line, Span, cut_middle, fit, widest, width_of
+from kvctl.console.widgets.tones import Line, Span, cut_middle, fit, widest, width_of, wrapped
 from kvctl.facts.health import size, span
 from kvctl.operate.editing import COLLECTIONS, is_deeply_nested
-from kvctl.operate.parts import is_described
 from kvctl.operate.tables import TableItem
 from kvctl.output import escape, show, tally, utc
-from kvctl.render.collections import stream_entries
 
 PAGE_BYTES, PREVIEW_BYTES = 100_000, 3_000
 """How much of a value is shown on its page, and beside the list of keys."""
 CELL_BYTES, PREVIEW_ROWS, SUMMARY_ROWS = 300, 100, 12
 SOON_MS = 60_000
-TYPE_TONES = {"hash": "accent", "list": "one", "set": "two", "zset": "three", "item": "accent"}
+TYPE_TONES = {
+    "hash": "accent",
+    "list": "one",
+    "set": "two",
+    "zset": "three",
+    "stream": "one",
+    "item": "accent",
+}
 TITLES = {
     "hash": ("FIELD", "VALUE"),
     "list": ("INDEX", "ELEMENT"),
     "set": ("#", "MEMBER"),
     "zset": ("MEMBER", "SCORE"),
-    "stream": ("ID", "FIELDS"),
     "item": ("ATTRIBUTE", "TYPE", "VALUE"),
 }
 _BINARY = re.compile(r"[\x00-\x08\x0e-\x1a\x1c-\x1f\udc80-\udcff]")
@@ -75,19 +79,18 @@ def table_of(item: Item, most: int | None = None) -> ValueTable | None:
     rows: list[tuple[str, ...]]
     if isinstance(item, TableItem):
         attributes = list(json.loads(value.value).items())
-        rows = [(show(name), *typed, _cell(_bare(typed))) for name, typed in attributes[:most]]
+        rows = [(show(name), *typed, cell_text(_bare(typed))) for name, typed in attributes[:most]]
         return ValueTable(TITLES["item"], rows, len(attributes))
     members = value.members
     if members is None:
         return None
-    if value.kind == "stream":
-        members = {at: b" ".join(fields) for at, fields in stream_entries(value.value).items()}
     pairs: list[Any] = list(members.items() if isinstance(members, dict) else enumerate(members))
-    rows = [(_cell(name), _cell(part)) for name, part in pairs[:most]]
+    rows = [(cell_text(name), cell_text(part)) for name, part in pairs[:most]]
     return ValueTable(TITLES[value.kind], rows, len(pairs))
 
 
-def _cell(part: bytes | str | float) -> str:
+def cell_text(part: bytes | str | float) -> str:
+    """The beginning of a name, a value or a score."""
     if isinstance(part, bytes | str):
         text = show(part[:CELL_BYTES]) if isinstance(part, bytes) else escape(part[:CELL_BYTES])
         return text + "…" * (len(part) > CELL_BYTES)
@@ -116,18 +119,34 @@ def _untagged(attribute: dict[str, Any]) -> str:
 
 def summary_of(item: Item) -> str:
     """The beginning of a value, for one cell."""
+    if item.is_description:
+        return f"({count_of(item)})"
     table = table_of(item, SUMMARY_ROWS)
     if table is None:
-        return " | ".join(_cell(sibling.value) or "(empty)" for sibling in item.siblings)
+        return " | ".join(cell_text(sibling.value) or "(empty)" for sibling in item.siblings)
     if type_of(item)[0] in ("list", "set"):
         return ", ".join(row[-1] for row in table.rows)
     return ", ".join(f"{row[0]}={row[-1]}" for row in table.rows)
 
 
+def described_length(item: Item) -> int:
+    """How many elements the description in an item names."""
+    text = next(sibling.value for sibling in item.siblings if sibling.is_description)
+    return int(text.split()[2].replace(b",", b""))
+
+
+def count_of(item: Item) -> str:
+    """The same in words."""
+    length, kind = described_length(item), type_of(item)[0]
+    if kind in COLLECTIONS:
+        return tally(length, COLLECTIONS[kind][2])
+    return "1 entry" if length == 1 else f"{length:,} entries"
+
+
 def contents_of(item: Item) -> str:
     """The size of a value, and how many rows it has."""
-    if is_described(item):
-        return show(item.siblings[-1].value.partition(b" of ")[2])
+    if item.is_description:
+        return f"{count_of(item)}, {size(bytes_of(item))}"
     table, kind = table_of(item, 0), type_of(item)[0]
     if table is None:
         return size(bytes_of(item))
@@ -140,6 +159,9 @@ def value_lines(item: Item, width: int, most: int = PAGE_BYTES) -> list[Line]:
     width = max(width, 10)
     if (table := table_of(item, PREVIEW_ROWS)) is not None:
         return _table_lines(table, width)
+    if item.is_description:
+        text = f"A {type_of(item)[0]} of {count_of(item)}. Press enter to browse it."
+        return wrapped(((text, "dim"),), width)
     if len(item.siblings) == 1:
         return string_lines(item.siblings[0].value, width, most)
     lines: list[Line] = []

@@ -72,6 +72,8 @@ class KeyTable(Toned, ScrollView, can_focus=True):
     """A table of rows with keys."""
 
     BINDINGS: ClassVar[list[BindingType]] = bindings(TABLE_KEYS)
+    SORTS: ClassVar[bool] = True
+    """False for a table that has only a part of its rows."""
 
     class RowSelected(Message):
         """The user opens a row, by enter or a double click."""
@@ -139,6 +141,15 @@ class KeyTable(Toned, ScrollView, can_focus=True):
             self._all = given
             self._arrange()
 
+    def show_around(self, rows: Sequence[Row], key: str, *, centred: bool = False) -> None:
+        """Show these rows with the cursor on one of them, which keeps its line unless it is `centred`."""
+        line = self.size.height // 2 if centred else self._index - round(self.scroll_y)
+        self._all = tuple(rows)
+        self._key = key
+        self._arrange(in_sight=False)
+        line = min(max(line, 0), max(self.size.height - 2, 0))
+        self.scroll_to(y=max(self._index - line, 0), animate=False, force=True, immediate=True)
+
     def set_columns(self, columns: Sequence[Column]) -> None:
         """Use other columns. The rows go with the old ones."""
         if tuple(columns) != self._columns:
@@ -183,7 +194,7 @@ class KeyTable(Toned, ScrollView, can_focus=True):
         """Return the text of a cell; empty if there is no such row."""
         return next((text_of(row.cells[column]) for row in self._rows if row.key == key), "")
 
-    def _arrange(self) -> None:
+    def _arrange(self, *, in_sight: bool = True) -> None:
         rows = [row for row in self._all if self._wanted(row)]
         if self._sort is not None:
             column = self._sort
@@ -197,7 +208,7 @@ class KeyTable(Toned, ScrollView, can_focus=True):
         self._drawn.clear()
         self._anchor()
         self.virtual_size = Size(self.size.width, len(rows) + 1)
-        if looked_at:  # a user who has scrolled away from the cursor stays there
+        if looked_at and in_sight:  # a user who has scrolled away from the cursor stays there
             self._in_sight()
         self._caption()
         self.refresh()
@@ -240,6 +251,8 @@ class KeyTable(Toned, ScrollView, can_focus=True):
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Return False for enter if it opens nothing, or if there is no row."""
+        if action in ("sort", "reverse"):
+            return self.SORTS
         return action != "open" or bool(self.opens and self._rows)
 
     # ---- keys and clicks -------------------------------------------------------------------
@@ -288,7 +301,8 @@ class KeyTable(Toned, ScrollView, can_focus=True):
             return
         x, y = place
         if y <= 0:
-            self._sort_at(x)
+            if self.SORTS:
+                self._sort_at(x)
             return
         index = y - 1 + round(self.scroll_offset.y)
         if not 0 <= index < len(self._rows):

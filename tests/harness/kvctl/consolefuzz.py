@@ -16,11 +16,14 @@ from kvctl.console.text.values import summary_of, value_lines
 from kvctl.console.widgets.tones import text_of, width_of
 from kvctl.operate.editing import (
     ValueDraft,
+    entry_fields,
+    entry_text,
     is_plain_text,
     reformatted,
     with_escapes,
     without_escapes,
 )
+from kvctl.operate.elements import position_of
 from kvctl.operate.fields import FieldDraft, field_names
 from kvnode.protocol.redis.kinds import LIST, SET, ZSET, by_score, kind_problem, pack_collection
 from kvnode.protocol.types import HASH, STRING, Version, encode_record, pack_meta
@@ -71,6 +74,7 @@ def fuzz_editing(seed):
     assert summary_of(item).isprintable(), f"seed {seed}"
     for line in value_lines(item, 30):
         assert sum(width_of(text_of(cell)) for cell in line) <= 30, f"seed {seed}"
+    fuzz_elements(Random(seed))
     fields = [FieldDraft(item, field) for field in field_names(value.members or ())]
     for draft in (ValueDraft(item), *fields):
         assert item.changed_to(draft.packed(through_text_area(draft.content))) == value, (
@@ -84,6 +88,18 @@ def fuzz_editing(seed):
         with suppress(Invalid):
             packed = draft.packed(without_escapes(damaged.decode(errors="replace")))
             assert kind == STRING or not kind_problem(kind, packed), f"seed {seed}"
+
+
+def fuzz_elements(rng):
+    """The same for the entry of a stream. Any text is a position, or is refused."""
+    fields = tuple(any_bytes(rng, most=2) for _ in range(2 * rng.randint(1, 3)))
+    text = through_text_area(entry_text(fields))
+    assert entry_fields(text) == fields, fields
+    at = rng.randrange(len(text))
+    with suppress(Invalid):
+        assert len(entry_fields(text[:at] + any_bytes(rng, most=3) + text[at + 1 :])) % 2 == 0, text
+    with suppress(Invalid):
+        position_of(rng.randint(1, 5), "".join(rng.choices("99999-, .eé", k=rng.randrange(24))))
 
 
 def fuzz_terminal(seed):

@@ -7,14 +7,16 @@ confirms, and what the dialog names. Each change of the stored data must use up 
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import re
 from collections import Counter
 from random import Random
 from typing import NamedTuple
 
+from msgspec.structs import replace
 from textual import events
-from textual.widgets import Input, TextArea
+from textual.widgets import Input, Static, TextArea
 
 from kvctl.client.items import Sibling
 from kvctl.console import periods
@@ -24,8 +26,10 @@ from kvctl.console.widgets.dialogs import Confirm, Form
 from kvctl.console.widgets.editor import ValueEditor
 from kvctl.console.widgets.tones import cut_middle
 from kvctl.operate.editing import KINDS, pack_members, without_escapes
+from kvctl.operate.parts import fetch_without_pages
 from kvctl.output import show
 from kvnode.protocol.types import pack_meta
+from tests.harness.kvctl.collections import TYPES, fill
 from tests.harness.kvctl.consolefuzz import any_bytes
 from tests.harness.kvctl.histories import HistoryAsker, diagnosed
 from tests.harness.kvctl.pilot import CALM, DRAINING, KILLED, SPLIT, settled, typed, view_of
@@ -40,12 +44,16 @@ NAMES = {
     b"set[1]": "set",
     b"zset\0": "zset",
 }
+LARGE, LARGE_COUNT = b"big", 1_000
+"""A collection that the console reads in windows. Five seeds in a row cover all types."""
 PAGES = (
     *(tab.name for tab in SCREEN_TABS),
     *("gossip", "vnodes", "databases", "largest", "node n1", "item none a", "help"),
     *("compare", "evidence"),
 )
 TEXT = (*'019aefHLnqUxy {}[]"\\é宽', "enter", "tab")
+ELEMENT_MOVES = ("", "pagedown", "g", "G", "slash 7 enter", "J 9 9 enter")
+ELEMENT_WRITES = ("ctrl+d", "ctrl+d y", "ctrl+d y", "e down end left 1 ctrl+s", "n", "U y", "U y")
 PASTES = ("line\n" * 60, '{"a": [1, {"b": 2}]}', "宽\t" * 200, "7", "")
 SIZES = ((120, 36), (80, 24), (40, 12), (20, 6))
 ENDS = ("quit", "suspend_process")
@@ -56,6 +64,8 @@ class Consent(NamedTuple):
 
     subject: str
     text: str | None = None
+    of_one_element: bool = False
+    """Whether it is an undo that has promised to leave all other elements as they are."""
 
 
 def consent_of(app, key):
@@ -68,7 +78,8 @@ def consent_of(app, key):
         return Consent(f"Save {shown('.subject')}", screen.query_one(TextArea).text)
     button = focused.id if focused else None
     if isinstance(screen, Confirm) and (key == "y" or (key, button) == ("enter", "do")):
-        return Consent(shown(".means").removesuffix("."))
+        texts = " ".join(str(each.content) for each in screen.query(Static))
+        return Consent(shown(".means").removesuffix("."), None, "stays as it is now" in texts)
     if (
         isinstance(screen, Form)
         and key == "enter"
@@ -84,11 +95,15 @@ def named(name):
 
 
 def rows_of(values):
+    if values and values[0].kind == "stream":
+        return Counter(values[0].value)
     members = values[0].members if values else []
     return Counter(members.items() if isinstance(members, dict) else ((each,) for each in members))
 
 
 def spells(text, value):
+    if isinstance(value, tuple):
+        return [part.encode() for pair in json.loads(text).items() for part in pair] == list(value)
     if isinstance(value, float):
         return float(text) == value
     return text.encode() == value or without_escapes(text) == value
@@ -120,9 +135,12 @@ def allows(consent, key, old, new):
 class Monkey:
     """One seed."""
 
-    def __init__(self, seed, kv, app, pilot):
+    def __init__(self, seed, kv, redis, app, pilot):
         self.rng, self.kv, self.app, self.pilot = Random(seed), kv, app, pilot
         self.seed = seed
+        self.redis = redis
+        self.added = 0
+        """How many elements the other client has added to the large collection."""
         self.consents = []
         self.writes = Counter()
         self.databases = {0}
@@ -144,7 +162,14 @@ class Monkey:
     def _data(self):
         self.databases.add(self.app.state.db)
         scans = (self.kv.database(db).scan() for db in self.databases)
-        return {(item.db, item.key): item.siblings for scan in scans for item in scan}
+        return {(item.db, item.key): self._values(item) for scan in scans for item in scan}
+
+    def _values(self, item):
+        """The siblings of a key. That of a stream has its entries in place of a description."""
+        if not item.is_description:
+            return item.siblings
+        entries = self.kv.database(item.db).elements(item.key)
+        return (replace(item.siblings[0], value=[(at, tuple(fields)) for at, fields in entries]),)
 
     async def _ask(self, question):
         await asyncio.sleep(self.rng.choice((0, 0, 0, 0.3)))
@@ -170,8 +195,31 @@ class Monkey:
         if consent.subject.startswith("Undo"):
             for key, (old, new) in changed.items():
                 earlier, written = self.last_change[key]
-                assert old == written and {v.value for v in new} == {v.value for v in earlier}
+                if consent.of_one_element:
+                    assert rows_of(new) - rows_of(old) == rows_of(earlier) - rows_of(written)
+                    assert rows_of(old) - rows_of(new) == rows_of(written) - rows_of(earlier)
+                else:
+                    assert old == written and {v.value for v in new} == {v.value for v in earlier}
+        self.writes["of the large one"] += (0, LARGE) in changed
         self.last_change = changed
+
+    def move_large_collection(self):
+        """Create it, or add some elements and remove the oldest."""
+        kind = TYPES[self.seed % len(TYPES)]
+        count = self.rng.randint(1, 6)
+        if self.redis.type(LARGE).decode() != kind:
+            if self.redis.exists(LARGE):
+                return
+            count = LARGE_COUNT
+        elif kind == "list":
+            self.redis.lpop(LARGE, count)
+            self.redis.lpush(LARGE, *[b"twin"] * self.rng.randint(1, 2))
+        elif kind == "zset":
+            self.redis.zpopmin(LARGE, count)
+        elif kind == "stream":
+            self.redis.xtrim(LARGE, LARGE_COUNT, approximate=False)
+        fill(self.redis, LARGE, kind, range(self.added, self.added + count))
+        self.added += count
 
     def write_as_another_client(self, key):
         rng, kind = self.rng, NAMES[key]
@@ -210,6 +258,8 @@ class Monkey:
             useful = ("y", "y", "y escape")
         elif isinstance(self.app.focused, Input):
             useful = (rng.choice(TEXT), "k enter", "enter", "escape")
+        elif getattr(self.app.focused, "id", "") == "elements":
+            useful = (f"{rng.choice(ELEMENT_MOVES)} {rng.choice(ELEMENT_WRITES)}",)
         elif getattr(screen, "NAME", "") in ("key", "keys"):
             useful = ("down", "enter", "down enter", "ctrl+d", "e H", "n", "N", "U")
         else:
@@ -227,8 +277,9 @@ class Monkey:
                 self.kv.delete(key)
             else:
                 self.write_as_another_client(key)
+            self.move_large_collection()
             if hasattr(app.asker, "on_item"):
-                app.asker.on_item(self.kv.fetch(key))
+                app.asker.on_item(fetch_without_pages(self.kv, key))
             app.feed.show(diagnosed(view_of(rng.choice((CALM, SPLIT, KILLED, DRAINING)))))
         elif chance < 0.15:
             await self.pilot.resize_terminal(*rng.choice(SIZES))
@@ -240,7 +291,7 @@ class Monkey:
         if not app.writes.busy:
             self.consents.clear()
 
-    async def _visit(self, line, steps):
+    async def _visit(self, line, steps, pauses_s=()):
         while len(self.app.screen_stack) > 1 or isinstance(self.app.focused, Input):
             await self.pilot.press("escape")
         if line == "evidence":
@@ -250,6 +301,9 @@ class Monkey:
             self.app.command(line)
         await settled(self.pilot)
         for _ in range(steps):
+            if pauses_s:
+                await asyncio.sleep(self.rng.choice(pauses_s))  # slow replies arrive meanwhile
+                await settled(self.pilot)
             await self._step()
 
     async def run(self):
@@ -261,6 +315,9 @@ class Monkey:
             await self._visit("keys", 40)
             for key in self.rng.sample(list(NAMES), 2):
                 await self._visit(f"key {key.decode()}", 25)
+            for _ in range(5):
+                self.move_large_collection()
+                await self._visit(f"key {LARGE.decode()}", 5, pauses_s=(0, 1, 1, 1))
             for page in PAGES[self.seed % 6 :: 6]:
                 await self._visit(page, 8)
             await self.app.writes.finished()
