@@ -51,7 +51,12 @@ NEEDS: dict[Action, Role] = {
 
 def action_of(message: object) -> type:
     """What a message counts as. Large collections are read by transactions, which count as gets."""
-    if isinstance(message, m.Transact) and message.steps and only_reads(message):
+    if (
+        isinstance(message, m.Transact)
+        and message.steps
+        and len(message.keys) == 1
+        and only_reads(message)
+    ):
         return m.Get
     return type(message)
 

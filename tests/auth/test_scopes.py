@@ -286,6 +286,7 @@ def test_two_applications_are_kept_apart_on_a_real_node(kvctl, monkeypatch):
 def test_only_a_transaction_that_reads_counts_as_a_get():
     read = m.Transact(1, (KeyStep(b"k", b"kv:window"), KeyStep(b"k", b"kv:part")), 9)
     assert action_of(read) is m.Get
+    assert action_of(replace(read, steps=(replace(read.steps[0], more=(b"z",)),))) is m.Transact
     for function in (b"kv:change", b"DEL", b"EVAL", b"kv:exec"):
         assert action_of(replace(read, steps=(*read.steps, KeyStep(b"k", function)))) is m.Transact
     assert action_of(replace(read, messages=(object(),))) is m.Transact

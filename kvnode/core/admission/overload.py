@@ -29,6 +29,7 @@ from kvnode.core.requests.writer import Writer
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Error, Failed, Get, Put
 from kvnode.protocol.requests import TOO_BUSY
+from kvnode.protocol.transactions import ENDINGS
 from kvnode.protocol.types import Address, Millis
 
 
@@ -109,6 +110,8 @@ class Overload:
                 self._free -= 1
                 self._left[client] = left - 1
                 return True
+        if client == self._local.me and type(ask) is Put and ask.function in ENDINGS:
+            return True  # to refuse the end of a transaction would keep its keys locked
         self.refuse(client, ask)
         return False
 

@@ -37,7 +37,6 @@ from kvnode.core.registers.staged import decision, released
 from kvnode.protocol.redis.kinds import HEAD_KINDS
 from kvnode.protocol.requests import Put
 from kvnode.protocol.transactions import (
-    ABORT,
     DECIDE,
     DONE,
     ENDINGS,
@@ -108,7 +107,7 @@ def intent_effect(
         new = replace(old, intent=replace(held, until=wall + config.INTENT_WAIT_MS, renewed=True))
     elif UNLESS_RENEWED in ask.args and _is_renewed(held, wall):
         reply = None
-    elif ask.function == ABORT:
+    elif ask.function != COMMIT:
         new = replace(old, intent=None)
     else:
         reply, write = (
@@ -117,7 +116,9 @@ def intent_effect(
             else ((), held.write)
         )
         if isinstance(reply, tuple):
-            record = replace(own, until=wall + own.until, write=None, committed=True)
+            record = Intent(
+                own.id, own.began, own.first, wall + own.until, committed=True, others=own.others
+            )
             new, reply = replace(_applied(old, write, ballot), intent=record), DONE
     return new, (pack_reply(reply),)
 

@@ -234,7 +234,7 @@ class Proposer:
             if self._holds_back(one):
                 continue
             if one.after:
-                self._date_after(one)
+                local.clock.mint({}, above=one.after)  # so that the ballot is later, too
             if promise > one.highest:
                 one.highest = promise
             if one.needs_prepare:
@@ -260,15 +260,9 @@ class Proposer:
             one.accepted = NOT_ACCEPTED
             one.record = ()
             if one.after:
-                self._date_after(one)
+                local.clock.mint({}, above=one.after)
             self.batches.prepare(one)
         return own
-
-    def _date_after(self, one: Round) -> None:
-        """Have a round's ballot be later than its write asks. The clock follows no time far ahead."""
-        self._local.clock.mint({}, above=one.after)
-        if (intent := intent_of(one.writes[0])) and intent.staged:
-            one.highest = max(one.highest, pack_ballot(intent.staged))
 
     def _holds_back(self, one: Round) -> bool:
         """End a round that is overdue, or park one that must wait for others. False if it goes on."""

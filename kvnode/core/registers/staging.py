@@ -407,3 +407,4 @@ class StagedCommit:
         if proposer.open_prepares.yielding:
             for key in self._reserved:
                 proposer.wake(key)
+        self._reserved = []

@@ -21,7 +21,9 @@ from kvnode.core.state.local import Local
 from kvnode.core.transactions.locking import ABORTED
 from kvnode.core.transactions.pending import Pending
 from kvnode.protocol.messages import Error, Failed
+from kvnode.protocol.transactions import KeyStep
 
+_DIGITS_MAX = 19
 _split = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 
 
@@ -53,10 +55,23 @@ class Bundles:
         first = waiting.popleft()
         commands, room = [first], config.BUNDLE_WEIGHT_MAX - first.weight
         while waiting and (room := room - waiting[0].weight) >= 0:
+            if not self._may_follow(commands[-1].request.steps[0], waiting[0].request.steps[0]):
+                break
             commands.append(waiting.popleft())
         request = replace(first.request, steps=tuple([each.request.steps[0] for each in commands]))
         answer = partial(self._answer, key, commands)
         self._add(Pending(request, [key], answer, first.timeout, first.deadline))
+
+    def _may_follow(self, earlier: KeyStep, later: KeyStep) -> bool:
+        """A string of a transaction has to fit only in the end: no command may hide that another overflows."""
+        counts = len(earlier.args) <= 1 and all(
+            len(arg) <= _DIGITS_MAX and arg.isdigit() for arg in earlier.args
+        )
+        return (
+            earlier.function == later.function
+            or counts
+            or earlier.function in self._local.functions.on_elements
+        )
 
     def _answer(self, key: bytes, commands: list[Pending], outcome: bytes | Failed) -> None:
         self._local.outbox.soon(self._begin, key)

@@ -253,7 +253,10 @@ class BatchCommit:
                 local.counters["transactions_in_one_round"] += 1
                 local.latency.record(int((local.now - self.began) * 1000))
                 return plan.replies, None
+            slow = self._host.tasks.sleep(config.STAGED_WAIT_MS)
+            slow.waiters.append(lambda _: attempt.end())  # nobody else can end a reservation
             renewed = yield from self.planner.plan(contents, self.allowed_ms)
+            slow.waiters.clear()
             if not isinstance(renewed, BatchPlan):
                 return renewed, None
             plan = renewed
@@ -264,13 +267,17 @@ class BatchCommit:
         host, local = self._host, self._local
         local.counters["transactions_unfinished"] += 1
         writes, keys = IntentWrites(local, host.tasks.rids, intent), sorted(self._wanted(plan))
-        found = yield from decide(writes)
-        if isinstance(found, Failed):
-            host.finish(self, replace(found, error=Error.INDETERMINATE, maybe_applied=True))
-            return True
+        while isinstance(found := (yield from decide(writes)), Failed):
+            if local.now >= self._deadline or not plan.changes:
+                error = Error.INDETERMINATE if plan.changes else Error.UNAVAILABLE
+                host.finish(self, replace(found, error=error, maybe_applied=bool(plan.changes)))
+                return True
+            yield host.tasks.sleep(config.STAGED_WAIT_MS)
         committed = found.committed
         if found.state == NEVER_COMMITTED and local.now > self.began + config.BALLOT_LIFE_MS:
             committed = None  # the first key may be deleted, and reaped with its write ids
+        if not plan.changes:
+            committed = bool(committed)  # to read again does no harm
         if committed is not None:
             local.counters["transactions_committed" if committed else "transactions_aborted"] += 1
         if committed is not False:
@@ -297,8 +304,11 @@ class BatchCommit:
                 host.tasks.start(attempt.keep_alive(host.tasks))
             if tries == config.TRANSACTION_TRIES and host.gives_way(self, if_contended=True):
                 local.contention.giving_way.add(intent.id)
-            result = yield from self._attempt(attempt, plan)
-            local.contention.giving_way.discard(intent.id)
+            try:
+                result = yield from self._attempt(attempt, plan)
+            finally:
+                attempt.under_way = False
+                local.contention.giving_way.discard(intent.id)
             self.planner.failed_keys = attempt.failed_keys
             if first.has_scripts and not attempt.failed_keys.isdisjoint(local.contention.keys):
                 for key in first.keys:  # the next script of that queue may meet another job's key

@@ -172,13 +172,13 @@ class Attempt:
         self.failed_keys: set[bytes] = set()
         self._committed: bool | None = False
         """None if nobody knows."""
-        self._ended = False
+        self.under_way = True
 
     def keep_alive(self, tasks: Tasks) -> Coroutine[None]:
-        """Renew the first key's intent until this attempt ends, or its deadline passes."""
+        """Renew the first key's intent while this attempt is under way."""
         while self._local.protocol >= RENEWING_PROTOCOL:
             yield tasks.sleep(config.INTENT_RENEW_MS)
-            if self._ended or self._local.now >= self.deadline:
+            if not self.under_way:
                 return
             yield [self.writes.put(self.first, RENEW)]
 
@@ -260,7 +260,6 @@ class Attempt:
 
     def end(self) -> Steps[None]:
         """Steps 4 and 5, or the dropping of all intents."""
-        self._ended = True
         if self._committed:
             yield from self.writes.release(self._others)
         elif self._committed is not None:

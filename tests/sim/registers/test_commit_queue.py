@@ -310,6 +310,20 @@ def test_a_command_over_a_limit_fails_no_other_one_of_its_bundle():
     assert sorted(reply for (reply,) in sent if isinstance(reply, int)) == [3_000, 6_000, 9_000]
 
 
+def test_a_later_command_of_a_bundle_hides_no_overflow():
+    world = started()
+    ask(world, "n2", f"SET text {'x' * 9_000}")
+    local, sent = world.node("n2").local, []
+    local.contention.mark(b"text", local.now)
+    world.pause("n1")
+    for line in ("APPEND text x", f"APPEND text {'x' * 5_000}", "GETSET text short"):
+        sent.append(Client(world, "n2").send(line))
+        world.run(10)
+    world.resume("n1")
+    world.run_until(lambda: all(sent))
+    assert isinstance(sent[1][0], ErrorReply) and sent[2] == [b"x" * 9_001]
+
+
 def long_list(world, key):
     for _ in range(4):
         ask(world, "n1", f"RPUSH {key} " + f"x {'y' * 40} " * 100)

@@ -2,12 +2,15 @@
 
 from itertools import combinations, permutations
 
+import msgspec
 import pytest
 
 from kvctl.backup.entries import EntryMerger
 from kvnode.core.values.consensus import LOCKED
 from kvnode.protocol import messages as m
 from kvnode.protocol.backup.snapshots import OpenSnapshot, ReadSnapshot, ReleaseSnapshot
+from kvnode.protocol.transactions import ENDINGS, HOLD
+from kvnode.protocol.types import STRONG, Ballot, Intent
 from tests.harness.cases import later
 from tests.harness.sim.doors import Client, ask, started
 
@@ -234,3 +237,25 @@ def test_a_node_sends_a_hash_tag_of_others_to_an_owner_and_takes_it_back():
     began = world.now_ms
     assert ask(world, via, *tagged) == [3, 3]
     assert world.now_ms - began < 300
+
+
+@pytest.mark.parametrize("ending", sorted(ENDINGS))
+def test_no_ending_that_a_client_makes_up_harms_a_node(story, ending):
+    intent = msgspec.msgpack.encode(Intent(5, 5, b"a", 0, staged=Ballot(1 << 61, 8)))
+    for rid, (function, args) in enumerate([(HOLD, (intent, b"")), (ending, (intent,))], 1):
+        story.world.ask(
+            "n1", m.Put(rid, b"a", None, 0, STRONG, 500, after=1, function=function, args=args)
+        )
+    assert ask(story.world, "n1", *BOTH) == [2, 2]
+
+
+def test_a_coordinator_that_is_cut_off_for_a_moment_learns_the_outcome(story):
+    story.holds = lambda to, each: type(each) is m.Votes
+    replies = Client(story.world, "n1").send(*BOTH)
+    story.world.run_until(lambda: story.locked("n2"))
+    story.world.crash("n2", "n3")
+    story.holds = lambda to, each: False
+    story.world.run(600)
+    story.world.restart("n2", "n3")
+    story.world.run_until(lambda: len(replies) == len(BOTH))
+    assert replies[-1] == story.values() == [2, 2]
