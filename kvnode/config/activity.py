@@ -29,3 +29,10 @@ DISK_STALL_MS, DISK_STALLS_KEPT = 5, 256
 """Commits that take so long are remembered, in at most so many stretches of time."""
 COMMITS_A_REQUEST = 8
 """A request that took longer than so many commits has waited for something else."""
+
+COMMAND_WORK_US, READ_WORK_US, WRITE_WORK_US = 10, 10, 100
+"""The estimated work of parsing and answering a command, and of each key that it reads or writes."""
+ROW_WORK_US, PAGE_WORK_US, BYTES_PER_WORK_US = 20, 100, 200
+"""The same for a scanned row, a page of a large collection, and the size of a reply."""
+METERED_WORK_US = 20_000
+"""A request with an evaluation of so much work is always metered."""

@@ -55,3 +55,5 @@ RTT_OUTLIER_MS = 100
 """A round trip that takes so much longer than the shortest recent one is an outlier."""
 PROBES_KEPT = 40
 """Recent round trips, and unanswered probes, for each peer. An older unanswered one is lost."""
+CLOCKS_APART_MS = 2_000
+"""Clocks that differ by more are noted in a sample."""

@@ -205,6 +205,3 @@ SAMPLE_S_MAX = 5.0
 
 TURN_AGE_S_MAX = 30.0
 """`/healthz` fails when the loop has begun no turn for so long. An idle one turns four times a second."""
-
-UNANSWERED_CLIENTS_MAX = 100_000
-"""Clients whose open requests are remembered, to count their outcomes. Beyond that all are forgotten."""

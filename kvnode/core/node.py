@@ -436,8 +436,11 @@ class Node:
         local, routes, stranger = self._local, None, True
         peer = sender if isinstance(sender, str) else None
         unusual = self.admission.stopping is not None or not local.caches.learnt
-        if unusual and not (messages := self.admission.arrived(sender, messages)):
-            return
+        if unusual:
+            if peer is None:
+                local.activity.expect(sender, messages)
+            if not (messages := self.admission.arrived(sender, messages)):
+                return
         if peer is None:
             if sender[: len(DOOR_PREFIX)] != DOOR_PREFIX:
                 counts = local.requests.native
@@ -484,6 +487,7 @@ class Node:
 
     def turn_away(self, client: Address, asks: list[m.Message]) -> None:
         """Take nothing on from a client that does not read what it is told."""
+        self._local.activity.expect(client, asks)
         for ask in asks:
             self._local.requests.native[type(ask)] += 1
             if type(ask) in self._from_client:

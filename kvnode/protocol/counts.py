@@ -1,4 +1,4 @@
-"""The count of client requests, for the autoscaler, the background budget and the metrics.
+"""The exact counts of client requests: by port, by client, and by outcome.
 
 Promises: a request counts once, at the node that its client sent it to, under the name of its command.
 Never: counts what a node asks for itself, or keeps a name that no protocol declares.
@@ -6,11 +6,12 @@ Never: counts what a node asks for itself, or keeps a name that no protocol decl
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
-from kvnode.protocol.messages import Get, Put, Scan, Transact
+from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Scan, Transact
+from kvnode.protocol.types import MODES
 
 DOOR_PREFIX = b"front:"
 """What the names of the clients of protocol ports begin with. Their connections count for them."""
@@ -18,6 +19,14 @@ NATIVE_NAMES: dict[type, str] = {Get: "get", Put: "put", Transact: "transaction"
 """The other native messages observe or administer the cluster."""
 UNKNOWN_COMMAND = "unknown"
 COUNTER_PREFIX = "requests:"
+OTHER_ERROR = "other"
+DELETING = frozenset(("del", "unlink", "getdel", "delete", "md"))
+"""Commands that count as one delete. A connection adds their further keys."""
+OUTCOMES = {0: "ok"} | {int(error): error.name.lower() for error in Error}
+ONLY_MODE: dict[type, str] = {Transact: "strong", Scan: "none"}
+"""The label `mode` of requests that name none."""
+TWO_VERSIONS = b"\x92"
+"""How msgpack begins an array of two. A record that sorts lower has at most one version."""
 
 CommandCounts: TypeAlias = defaultdict[str, int]
 
@@ -25,12 +34,14 @@ CommandCounts: TypeAlias = defaultdict[str, int]
 class PortCounts:
     """The commands that one protocol port has received."""
 
-    __slots__ = ("by_name", "total")
+    __slots__ = ("by_name", "total", "work_us")
 
     def __init__(self) -> None:
         self.total = 0
         self.by_name: CommandCounts = defaultdict(int)
         """Without those that are still with the connections."""
+        self.work_us: CommandCounts = defaultdict(int)
+        """The work of their requests, by the name of the command."""
 
 
 class RequestCounts:
@@ -63,3 +74,78 @@ class RequestCounts:
             for name, count in counts.items():
                 counters[f"{COUNTER_PREFIX}{protocol}:{name}"] = count
         return counters
+
+
+class ClientUsage:
+    """The figures of `ClientFigures`, while they are counted."""
+
+    __slots__ = (
+        "commands",
+        "connections",
+        "cut_off",
+        "deletes",
+        "errors",
+        "reply_bytes",
+        "rows",
+        "took_ms",
+        "work_us",
+    )
+
+    def __init__(self) -> None:
+        self.commands: defaultdict[str, int] = defaultdict(int)
+        self.errors: defaultdict[str, int] = defaultdict(int)
+        self.deletes = 0
+        self.reply_bytes = 0
+        self.rows = 0
+        self.took_ms = 0.0
+        self.work_us = 0
+        self.connections = 0
+        self.cut_off = 0
+
+    def move_to(self, total: ClientUsage) -> None:
+        """Add what a connection has counted to the total of its client, and begin anew."""
+        for name in DELETING.intersection(self.commands):
+            total.deletes += self.commands[name]
+        for own, theirs in (self.commands, total.commands), (self.errors, total.errors):
+            for name, count in own.items():
+                theirs[name] += count
+            own.clear()
+        total.deletes += self.deletes
+        total.reply_bytes += self.reply_bytes
+        self.deletes = 0
+        self.reply_bytes = 0
+
+
+class Outcomes:
+    """Answered requests by kind, mode and outcome."""
+
+    def __init__(self) -> None:
+        self._counts = {
+            kind: [[0] * (max(OUTCOMES) + 1) for _ in range(1 if kind in ONLY_MODE else len(MODES))]
+            for kind in NATIVE_NAMES
+        }
+        """Kind -> mode -> error, or 0 -> requests. Lists, because a tuple as a key costs twice the time."""
+        self.sibling_reads = 0
+        """Gets that were answered with concurrent versions."""
+
+    def count(self, request: Any, reply: Any) -> None:
+        """A request has got this reply."""
+        kind = type(request)
+        if kind not in NATIVE_NAMES:
+            return
+        by_error = self._counts[kind][0 if kind in ONLY_MODE else request.mode]
+        by_error[reply.error if type(reply) is Failed else 0] += 1
+        if type(reply) is Got and reply.record >= TWO_VERSIONS:
+            self.sibling_reads += 1
+
+    def totals(self) -> Counter[tuple[str, ...]]:
+        """Kind, mode and outcome -> requests. Every combination is there, also with 0."""
+        modes = {number: name for name, number in MODES.items()}
+        return Counter(
+            {
+                (NATIVE_NAMES[kind], ONLY_MODE.get(kind) or modes[mode], outcome): by_error[error]
+                for kind, by_mode in self._counts.items()
+                for mode, by_error in enumerate(by_mode)
+                for error, outcome in OUTCOMES.items()
+            }
+        )

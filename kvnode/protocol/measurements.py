@@ -8,6 +8,8 @@ The records are stored, so they only gain optional fields at their ends.
 
 from __future__ import annotations
 
+from enum import StrEnum
+
 from msgspec import Struct
 
 from kvnode.protocol.activity import ClientLabel, SlowRequest
@@ -20,6 +22,7 @@ COUNTERS = (
     *("gets", "puts", "hedged", "hinted", "hints_delivered", "evicted", "reaped"),
     *("registers_reaped", "scrubbed_keys", "snapshot_rows", "restored", "flushes", "scripts"),
     *("strong_outbid", "intents_met", "transactions_queued", "transactions_aborted"),
+    *("subscribers_cut_off", "cache_writes_refused"),
 )
 """The counters of a node's report whose growth a sample keeps."""
 PEAKS = (
@@ -27,6 +30,24 @@ PEAKS = (
     *("cpu_ms", "busy_ms", "cpu_wait_ms", "paused_ms"),
 )
 """The fields of a sample that `NodeSample.peak_per_s` knows."""
+
+
+class NodeCondition(StrEnum):
+    """What a node knows to be wrong with itself. The values are stored."""
+
+    DISK_FULL = "disk full"
+    NOT_WRITABLE = "writable"
+    CLOCK_SKEW = "clock skew"
+    DAMAGE = "damage"
+    WRONG_ADDRESS = "addresses"
+    RECOVERING = "recovering"
+    NO_VOTES = "votes"
+    MALFORMED_MESSAGES = "messages"
+    OVERSIZED_WRITES = "sizes"
+    OTHER_SETTINGS = "settings"
+    CREDENTIALS = "keys"
+    REPAIR_PAUSED = "repair age"
+    MISSING_COPIES = "copies"
 
 
 def rounded_ms(ms: float) -> float:
@@ -91,6 +112,12 @@ class ClientFigures(Struct, frozen=True, array_like=True):
     rows: int = 0
     """Rows that its scans have read: `KEYS`, `SCAN`, `DBSIZE`, flushes."""
     reply_bytes: int = 0
+    work_ms: float = 0
+    """The work that it has caused, without any waiting. Nodes of 0.5.0 leave it at 0."""
+    connections: int = 0
+    """Those that are open at the end. They are counted only while the node's connections grow."""
+    cut_off: int = 0
+    """Its subscribers that were disconnected because they read too slowly."""
 
     @property
     def requests(self) -> int:
@@ -99,7 +126,7 @@ class ClientFigures(Struct, frozen=True, array_like=True):
 
 
 class KeyFigures(Struct, frozen=True, array_like=True, gc=False):
-    """A stored key that is busy or contended. All but `conflicts` are estimates."""
+    """A stored key that is busy or contended. Its requests and their time are estimates."""
 
     key: bytes
     reads: int = 0
@@ -107,6 +134,8 @@ class KeyFigures(Struct, frozen=True, array_like=True, gc=False):
     took_ms: float = 0
     conflicts: int = 0
     """How often a request was outbid, met a lock, queued for one, or found a watched key changed."""
+    aborts: int = 0
+    """Those of the last kind, after which the client has to try again."""
 
 
 class NodeSample(Struct, frozen=True, array_like=True, kw_only=True):
@@ -176,6 +205,13 @@ class NodeSample(Struct, frozen=True, array_like=True, kw_only=True):
     """Those that lead in any figure, and `OTHER_CLIENTS`. Empty without the role `admin`."""
     slowest: SlowRequest | None = None
     """None without that role, too."""
+
+    throttled_ms: float = 0
+    """Time for which the CPU limit of its cgroup held the group back. Only Linux tells."""
+    silent_peers: dict[str, int] = {}
+    """For about how many milliseconds this node suspected each member."""
+    conditions: dict[str, int] = {}
+    """The same for what was wrong with this node, by the values of `NodeCondition`."""
 
     @property
     def seconds(self) -> float:

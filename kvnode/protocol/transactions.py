@@ -196,3 +196,5 @@ class ForwardedOutcome(Wire, frozen=True, tag=254):
     """The contended keys that other nodes still use."""
     under_way: bool = False
     """This is no answer yet: it only says that the leader has the transaction, and is alive."""
+    work_us: Count = 0
+    """The work of its evaluations, for which the asking node charges its client."""

@@ -26,10 +26,9 @@ from kvnode import config
 from kvnode.fronts.common.connection import Connection, Visitor
 from kvnode.fronts.common.desk import Desk, Tell
 from kvnode.fronts.common.oversized import Oversized
-from kvnode.fronts.common.usage import ClientUsage
 from kvnode.fronts.dynamodb.connection import HttpDesk
 from kvnode.fronts.memcached.tally import Tally
-from kvnode.protocol.counts import DOOR_PREFIX, PortCounts
+from kvnode.protocol.counts import DOOR_PREFIX, ClientUsage, PortCounts
 from kvnode.protocol.messages import DoorView, Message
 from kvnode.protocol.types import ClientId, Millis, WallMillis
 from kvnode.shell.closing import LingeringSockets, has_hung_up
@@ -193,11 +192,18 @@ class Doors:
             "keyspace_misses": door.lookups.misses,
         }
 
+    @property
+    def commands(self) -> PortCounts:
+        """The commands of Redis clients since the boot."""
+        self.collect()
+        return self.counts["redis"]
+
     def counters(self) -> dict[str, int]:
         """What the ports add to the counters of a report."""
         counters = {"oversized_writes": self.oversized.total}
         for door in self._doors.values():
             if door.protocol == "redis":
+                counters["subscribers_cut_off"] = door.cut_off
                 counters["hits_redis"] = door.lookups.hits
                 counters["misses_redis"] = door.lookups.misses
             elif door.protocol == "memcached":
@@ -318,7 +324,7 @@ class Doors:
             f"the {guest.door.protocol} client at {guest.visitor(now).address}" for guest in deaf
         ]
         for guest in deaf:
-            self._close(guest)
+            self._cut_off(guest)
         return who
 
     def receive(self, now: Millis, wall: WallMillis) -> Iterator[tuple[ClientId, list[Message]]]:
@@ -519,7 +525,7 @@ class Doors:
             who = f"the subscriber at {address_text(*guest.peer)}"
             text = f"{who} left more than {limit >> 20} MB unread, and was disconnected"
             self.warnings.append(("pubsub", text))
-            self._close(guest)
+            self._cut_off(guest)
         elif connection.listener is not None and connection.listener.abandoned:
             owes_replies = self._stopping and guest.out
             if not owes_replies:
@@ -535,7 +541,7 @@ class Doors:
         while subscribers and self._kept_bytes > limit * config.SHED_TO_SHARE:
             guest = subscribers.pop()
             self._buffered -= len(guest.out) + len(guest.backlog)
-            self._close(guest)
+            self._cut_off(guest)
             closed += 1
         text = f"clients left {limit >> 20} MB unread: disconnected {closed} of the subscribers"
         self.warnings.append(("pubsub", text))
@@ -671,6 +677,13 @@ class Doors:
         self.bugs.append(bug)
         self._close(guest)
         return []
+
+    def _cut_off(self, guest: Guest) -> None:
+        """Close the connection of a client that reads too slowly."""
+        if guest.name in self.guests and any(guest.desk.connection.subscribed):
+            guest.door.cut_off += 1
+            self.usage_of(guest).cut_off += 1
+        self._close(guest)
 
     def _close(self, guest: Guest) -> None:
         fd = guest.socket.fileno()

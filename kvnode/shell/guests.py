@@ -45,6 +45,8 @@ class Door:
         self.connections = 0
         self.accepted = self.rejected = 0
         """Connections since the boot."""
+        self.cut_off = 0
+        """Subscribers that were disconnected because they read too slowly."""
         self.received_bytes = self.sent_bytes = 0
         self.lookups = Lookups()
         self.counts = PortCounts()

@@ -167,8 +167,6 @@ class Loop:
         arrived: Iterable[tuple[Address, list[Message]]] = self._arrived(now) if listen else ()
         if visited and self._doors is not None:
             arrived = chain(arrived, self._doors.receive(now, wall + self._local.median_ahead))
-        if self._monitor is not None:
-            arrived = self._monitor.outcomes.watch(arrived)
         driver.turn(now, wall, self._durable, arrived)
         if gathers:
             self._engine.gather(False)
@@ -206,21 +204,16 @@ class Loop:
         slow = transport.unread.slow
         for sender, messages in transport.receive():
             if slow and sender in slow:
-                self._turn_away(sender, messages)
+                self._node.turn_away(sender, messages)
             else:
                 yield sender, messages
         if transport.sharing.refused:
             for client, messages in transport.sharing.take_refused():
-                self._turn_away(client, messages)
+                self._node.turn_away(client, messages)
         if transport.drained:
             self._local.waiting_since = 0
         elif not self._local.waiting_since:
             self._local.waiting_since = now
-
-    def _turn_away(self, client: Address, messages: list[Message]) -> None:
-        if self._monitor is not None:
-            self._monitor.outcomes.note(client, messages)
-        self._node.turn_away(client, messages)
 
     def _look(self, turn: Turn) -> None:
         """Before anything leaves: see who reads, and dial new neighbours."""

@@ -62,6 +62,7 @@ def passes(message):
         (b"PUBSUB CHANNELS shop:*", b"PUBSUB CHANNELS"),
         (b"INFO", b"INFO server KeySpace"),
         (b"INFO stats", b"INFO errorstats"),
+        (b"INFO stats", b"INFO commandstats"),
         (b"CLIENT INFO", b"SLOWLOG GET"),
     ],
 )

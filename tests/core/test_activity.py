@@ -14,6 +14,7 @@ from kvnode.core.state.instruments import Instruments, TimeSpent
 from kvnode.protocol.activity import AskActivity, AskHotKeys, ProcessPause
 from kvnode.protocol.messages import Get, Hello, Put, Transact
 from kvnode.protocol.ring import partition_of
+from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import DEFAULT, EVENTUAL
 from tests.harness.kvctl.reports import ring3
 
@@ -132,3 +133,19 @@ def test_the_pause_of_another_owner_is_named():
     asked.serve([get(b"k")], 200)
     (entry,) = combine(RING, {"n1": asked.report(), "n2": other.report()}, KeyName).slow
     assert entry.waited_for == "pause of n2"
+
+
+def test_each_request_of_a_batch_is_charged_its_own_work():
+    node, records = Sampled(), []
+    activity = node.activity
+    activity.instruments.on_request = records.append
+    light, heavy, forwarded = (Transact(rid, (KeyStep(b"k", b"EVAL"),), 0) for rid in range(3))
+    activity.arrived(b"client", [light])  # the heavy one was not drawn as a sample
+    activity.forwarded_work["n2", forwarded.rid] = 0
+    batch = [(b"client", light), (b"client", heavy), ("n2", forwarded)]
+    for _ in range(2):
+        activity.evaluated(batch, [50, 90_000, 700], pages=0)
+    node.now += 500
+    activity.answered(b"client", [Hello(light.rid), Hello(heavy.rid)])
+    assert [record.work_us - config.WRITE_WORK_US for record in records] == [100, 180_000]
+    assert activity.forwarded_work == {("n2", forwarded.rid): 1_400}

@@ -16,6 +16,7 @@ from kvnode.protocol.history import AskHistory, ProbeReply
 from kvnode.protocol.measurements import OTHER_CLIENTS, ClientFigures, NodeSample, Timing
 from kvnode.protocol.messages import Event
 from kvnode.shell.history.archive import FILE, Archive, HistoryRead
+from kvnode.shell.history.cgroup import CpuThrottling
 from kvnode.shell.history.links import PeerProbes
 from kvnode.shell.history.process import CpuReading, ProcessMeter
 from kvnode.shell.history.recorder import UNREAD, Recorder
@@ -212,3 +213,21 @@ def test_late_lost_and_repeated_probes_are_told_apart():
         1,
         1,
     )
+
+
+@pytest.mark.parametrize(
+    ("groups", "folder", "stat", "expected_ms"),
+    [
+        ("0::/", "", "nr_throttled 9\nthrottled_usec 7000", 7),
+        ("0::/system.slice/kv.service", "system.slice/kv.service", "throttled_usec 7000", 7),
+        ("5:cpuset:/\n4:cpu,cpuacct:/docker/1", "cpu,cpuacct", "throttled_time 7000000", 7),
+        ("0::/", "", "usage_usec 7000", 0),
+        ("nonsense", "", "throttled_usec 7000", 0),
+    ],
+)
+def test_throttling_is_read_from_the_own_cgroup(tmp_path, groups, folder, stat, expected_ms):
+    assert CpuThrottling(tmp_path).total_ms() == 0
+    for name, text in ("proc/self/cgroup", groups), (f"sys/fs/cgroup/{folder}/cpu.stat", stat):
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).write_text(text + "\n")
+    assert CpuThrottling(tmp_path).total_ms() == expected_ms

@@ -29,6 +29,7 @@ def cache_refusal(local: Local, put: Put) -> Refusal | None:
     if problem := name_problem(put, local.cluster_wall, config.BALLOT_LIFE_MS):
         return Refusal(Error.REFUSED, problem, "try again")
     if db in local.caches.full and adds_data(local, put):
+        local.counters["cache_writes_refused"] += 1
         text = (
             f"cache {db} is over its budget on {local.me}: {NO_ROOM}. "
             "Evicted keys take space for half a minute, and while a member is down"

@@ -95,6 +95,8 @@ class ScriptResult(Struct, array_like=True, gc=False):
     """Keys of the job that no script or command has looked at."""
     unsupported: tuple[tuple[int, str], ...] = ()
     """The unsupported commands that scripts have called, each with the place of its transaction."""
+    work_us: tuple[int, ...] = ()
+    """The processor time of each transaction in the Lua process."""
 
 
 _encode = msgspec.msgpack.Encoder().encode

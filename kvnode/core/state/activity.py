@@ -9,6 +9,7 @@ those fall in step with no periodic workload, and take nothing from the node's r
 
 Durations. Requests that arrive alone or in small batches are all timed, and of a large batch
 `TIMED_A_BATCH`. The time runs from the turn that takes a request to the turn that sends its reply.
+A node that serves metrics times all, and counts their outcomes.
 """
 
 from __future__ import annotations
@@ -16,11 +17,14 @@ from __future__ import annotations
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable, Sequence
 from heapq import nlargest
+from itertools import repeat
 from typing import Any, Protocol
 
 from kvnode import config
 from kvnode.core.state.instruments import Instruments
+from kvnode.core.state.metering import RequestRecord
 from kvnode.protocol import activity as a
+from kvnode.protocol.counts import Outcomes
 from kvnode.protocol.messages import Failed, Get, Put, Scan, Transact
 from kvnode.protocol.redis.databases import STORED, stored_key
 from kvnode.protocol.transactions import SCRIPT
@@ -33,8 +37,8 @@ REQUESTS = frozenset((Get, Put, Transact, Scan))
 KeySample = tuple[a.ClientLabel | None, int, bytes, bool, int, int]
 """The client, the database, the key if there is one, whether it is written, the stride among requests,
 and the stride among the keys of its request. The product of the two is its weight."""
-TimedRequest = tuple[Millis, Any, tuple[a.ClientLabel, int] | None]
-"""When a request came, the request, and its client and weight if it is a sample."""
+TimedRequest = tuple[Millis, Any, RequestRecord | None]
+"""When a request came, the request, and its record if it is metered."""
 
 
 class NodeState(Protocol):
@@ -72,6 +76,10 @@ class Activity:
         self._node, self._reads, self._slow_ms = node, reads, float(slow_ms)
         self.directory = ClientDirectory()
         self.instruments = Instruments()
+        self.outcomes: Outcomes | None = None
+        """Set on a node that serves metrics."""
+        self.forwarded_work: dict[tuple[Address, int], int] = {}
+        """Member and request that it has forwarded here -> the work so far, in microseconds."""
         self.slow: deque[a.SlowRequest] = deque(maxlen=config.SLOW_REQUESTS_KEPT)
         self.timed: dict[Address, dict[int, TimedRequest]] = defaultdict(dict)
         """Client -> request id -> the request. Idle clients go after a second."""
@@ -111,8 +119,8 @@ class Activity:
             self._skip -= 1
             return
         stride, samples = self._stride, self._samples
-        label = self.directory.identify(client, request.rid)[0]
-        self.timed[client][request.rid] = now, request, (label, stride)
+        label, port = self.directory.identify(client, request.rid)
+        self.timed[client][request.rid] = now, request, RequestRecord(request, label, port, stride)
         samples.append((label, request.db, request.key, kind is Put, stride, 1))
         if stride > 1:
             self._phase = (self._phase + GOLDEN) % 1.0
@@ -120,7 +128,25 @@ class Activity:
         if len(samples) > self._budget:
             self._thin_out(stride)
 
+    def expect(self, client: Address, messages: Sequence[Any]) -> None:
+        """Wait for the reply to each of these requests, if outcomes are counted."""
+        if self.outcomes is not None:
+            now = self._node.now
+            self.timed[client].update(
+                {each.rid: (now, each, None) for each in messages if type(each) in REQUESTS}
+            )
+
+    def _open_record(
+        self, client: Address, request: Any, weight: int, began: Millis
+    ) -> RequestRecord:
+        label, port = self.directory.identify(client, request.rid)
+        record = RequestRecord(request, label, port, weight)
+        self.timed[client][request.rid] = began, request, record
+        return record
+
     def _take_batch(self, client: Address, messages: Sequence[Any]) -> None:
+        if self.outcomes is not None:
+            self.expect(client, messages)
         self._phase = phase = (self._phase + GOLDEN) % 1.0
         step = -(-len(messages) // config.TIMED_A_BATCH) or 1
         for request in messages[int(phase * step) :: step]:
@@ -131,8 +157,7 @@ class Activity:
             kind = type(request)
             if kind not in REQUESTS and not hasattr(request, "operation"):
                 continue
-            label = self.directory.identify(client, request.rid)[0]
-            self.timed[client][request.rid] = self._node.now, request, (label, stride)
+            label = self._open_record(client, request, stride, self._node.now).client
             if kind is Get or kind is Put:
                 self._samples.append((label, request.db, request.key, kind is Put, stride, 1))
             elif kind is Transact:
@@ -140,8 +165,7 @@ class Activity:
             else:
                 self._samples.append((label, 0, b"", False, stride, 1))
         if len(messages) == 1 and _is_large(request := messages[0]):
-            label = self.directory.identify(client, request.rid)[0]
-            self.timed[client][request.rid] = self._node.now, request, (label, 1)
+            self._open_record(client, request, 1, self._node.now)
         if len(self._samples) > self._budget:
             self._thin_out(stride)
 
@@ -192,6 +216,31 @@ class Activity:
         if not self.timed or len(self._items) > config.PENDING_MAX:
             self._items.clear()
 
+    # ---- work is done ----------------------------------------------------------------------
+
+    def evaluated(
+        self, requests: Sequence[tuple[Address, Transact]], lua_us: Sequence[int], pages: int
+    ) -> None:
+        """A batch has run once. Each request has its own time in Lua, and a share of the pages."""
+        share_us = pages * config.PAGE_WORK_US // len(requests)
+        for (client, request), own_us in zip(requests, lua_us or repeat(0), strict=False):
+            self.add_work(client, request, own_us + share_us)
+
+    def add_work(self, client: Address, request: Transact, work_us: int) -> None:
+        """This node or a leader has worked for a request that is not answered yet."""
+        if type(client) is str:
+            if (client, request.rid) in self.forwarded_work:
+                self.forwarded_work[client, request.rid] += work_us
+            return
+        timed = self.timed[client].get(request.rid)
+        if work_us >= config.METERED_WORK_US:
+            began, request, record = timed or (self._node.now - work_us / 1000, request, None)
+            record = record or self._open_record(client, request, 1, began)
+            record.weight = 1
+            record.work_us += work_us
+        elif timed is not None and timed[2] is not None:
+            timed[2].work_us += work_us
+
     # ---- replies leave ---------------------------------------------------------------------
 
     def answered(self, client: Address, replies: list[Any]) -> None:
@@ -199,27 +248,31 @@ class Activity:
         requests = self.timed[client]
         for reply in replies:
             if reply.rid in requests:
-                began, request, sampled = requests.pop(reply.rid)
-                if sampled is not None:
-                    self._meter(request, reply, self._node.now - began, *sampled)
-                if self._node.now - began >= self._slow_ms:
-                    self._log(client, request, reply, self._node.now - began)
+                began, request, record = requests.pop(reply.rid)
+                if self.outcomes is not None:
+                    self.outcomes.count(request, reply)
+                took = self._node.now - began
+                if took >= self._slow_ms and self._has_room_in_log(took):
+                    if record is None:
+                        record = RequestRecord(
+                            request, *self.directory.identify(client, reply.rid), 0
+                        )
+                    self._meter(client, record, reply, took)
+                    self._log(record)
+                elif record is not None:
+                    self._meter(client, record, reply, took)
                 if self._items and type(request) not in REQUESTS:
                     self._items.pop(request, None)
                 if not requests:
                     return
 
-    def _meter(
-        self, request: Any, reply: Any, took: Millis, client: a.ClientLabel, weight: int
-    ) -> None:
-        self.instruments.on_sampled(client, request, reply, took, weight)
-        if type(request) is Get or type(request) is Put:
-            key = stored_key(request.db, request.key)
-            writes = type(request) is Put
-        else:
-            _, key, writes = self._described(request)
-        if key:
-            self.instruments.on_key(key, took, weight, writes=writes)
+    def _meter(self, client: Address, record: RequestRecord, reply: Any, took: Millis) -> None:
+        record.function, record.key, record.writes = self._described(record.request)
+        if record.client.protocol != "native":
+            record.command = self.directory.command(client, reply.rid)
+        record.finish(reply, took)
+        if record.weight:
+            self.instruments.on_request(record)
 
     def committed(self, durable: int) -> None:
         """The writes up to this turn are durable, and the first of `commits` is among them."""
@@ -247,25 +300,25 @@ class Activity:
             return tuple(self._stalls)
         return (*self._stalls, a.DiskStall(wall - took, wall, took))
 
-    def _log(self, client: Address, request: Any, reply: Any, took: float) -> None:
+    def _has_room_in_log(self, took: Millis) -> bool:
         """When all requests are slow, a few in each second and the outliers are enough."""
         enough = self._logged - self._logged_before >= config.SLOW_REQUESTS_PER_S
-        if enough and took <= self._slowest * config.SLOW_OUTLIER:
-            return
+        return not enough or took > self._slowest * config.SLOW_OUTLIER
+
+    def _log(self, record: RequestRecord) -> None:
+        took = record.took_ms
         self._slowest = max(self._slowest, took)
-        command, key, writes = self._described(request)
-        label, port = self.directory.identify(client, request.rid)
         entry = a.SlowRequest(
             number=self._logged,
             ended_ms=self._node.cluster_wall,
             took_ms=took,
-            command=self.directory.command(client, request.rid) or command,
-            key=key,
-            writes=writes,
-            waited_for=self._cause(request, command, took, writes=writes),
-            failed=type(reply) is Failed or getattr(reply, "status", 0) >= HTTP_ERROR,
-            client=label,
-            port=port,
+            command=record.command or record.function,
+            key=record.key,
+            writes=record.writes,
+            waited_for=self._cause(record.request, record.function, took, writes=record.writes),
+            failed=type(record.reply) is Failed or getattr(record.reply, "status", 0) >= HTTP_ERROR,
+            client=record.client,
+            port=record.port,
         )
         self.slow.append(entry)
         self.instruments.on_slow(entry)
@@ -273,12 +326,12 @@ class Activity:
 
     def _described(self, request: Any) -> tuple[bytes, bytes, bool]:
         """The name of a request, its first stored key, and whether it writes."""
+        if type(request) is Get:
+            return b"GET", stored_key(request.db, request.key), False
+        if type(request) is Put:
+            plain = b"DELETE" if request.value is None else b"PUT"
+            return request.function or plain, stored_key(request.db, request.key), True
         match request:
-            case Get():
-                return b"GET", stored_key(request.db, request.key), False
-            case Put():
-                plain = b"DELETE" if request.value is None else b"PUT"
-                return request.function or plain, stored_key(request.db, request.key), True
             case Scan():
                 return b"SCAN", b"", False
             case Transact(steps=()):

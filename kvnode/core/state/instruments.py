@@ -5,9 +5,10 @@ Promises: a simulated node measures nothing. Never: changes what the node does.
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from kvnode.protocol.activity import ClientLabel, ProcessPause, SlowRequest
+from kvnode.core.state.metering import RequestRecord
+from kvnode.protocol.activity import ProcessPause, SlowRequest
 from kvnode.protocol.history import AskHistory, ProbeReply
 from kvnode.protocol.types import Address, Millis, NodeId
 
@@ -27,19 +28,14 @@ class Instruments:
     settings_digest = 0
     """For `ProbeReply.settings`."""
 
-    def on_sampled(
-        self, client: ClientLabel, request: Any, reply: Any, took: Millis, weight: int
-    ) -> None:
-        """A request that stands for `weight` others is answered."""
-
-    def on_key(self, key: bytes, took: Millis, weight: int, *, writes: bool) -> None:
-        """The first stored key of such a request."""
+    def on_request(self, record: RequestRecord) -> None:
+        """A metered request is answered."""
 
     def on_items(self, client: Address, rows: int = 0, deletes: int = 0) -> None:
         """A service has scanned or deleted items for a client."""
 
-    def on_conflict(self, key: bytes) -> None:
-        """A request has met another one on this key."""
+    def on_conflict(self, key: bytes, *, aborted: bool = False) -> None:
+        """A request has met another one on this key. `aborted`: its client has to try again."""
 
     def on_slow(self, entry: SlowRequest) -> None:
         """The slow log has a new entry."""

@@ -259,7 +259,7 @@ class Transactions:
         """Answer a client, unless its transaction has written nothing because it needs pages."""
         if result is None:
             for key in ask.watched:
-                self._local.activity.instruments.on_conflict(key)
+                self._local.activity.instruments.on_conflict(key, aborted=True)
         if wants_pages(result) or (ask.steps and type(result) is tuple and NEEDS_PAGES in result):
             return self._with_pages(client, ask)
         return self._answer(client, ask.rid, result)
@@ -342,7 +342,7 @@ class Transactions:
             return self._answer(client, ask.rid, result)
         if ask.watched and result == _NULL:
             for key in ask.watched:
-                local.activity.instruments.on_conflict(key)
+                local.activity.instruments.on_conflict(key, aborted=True)
         return local.outbox.send(
             client, Written(ask.rid, local.routes.epoch, 0, 0, 0, 0, {}, None, result)
         )

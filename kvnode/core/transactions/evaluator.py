@@ -122,6 +122,8 @@ class Evaluator:
                 result = paging.evaluate(local.functions, job, self.copies.own_page)
             if type(result) is not ScriptResult or len(result.replies) != len(batch.requests):
                 return NO_LUA
+            if result.work_us or result.pages_read:
+                local.activity.evaluated(batch.requests, result.work_us, result.pages_read)
             if result.missing_pages or result.missing_keys:
                 if stop := (yield from self._after_discarded(batch, job, result)):
                     return stop

@@ -166,6 +166,8 @@ class Forwarding:
         if outcome.under_way:
             sent.heard = local.now
             return None
+        if outcome.work_us and sent.pending.client is not None:
+            local.activity.add_work(sent.pending.client, sent.pending.request, outcome.work_us)
         if outcome.maybe_applied:
             return self._take_back(outcome.rid)
         del self._sent[outcome.rid]
@@ -236,6 +238,7 @@ class Forwarding:
         for key in forwarded.contended:
             local.contention.mark(key, local.now)
         local.budget.forwarded += 1
+        local.activity.forwarded_work[sender, forwarded.rid] = 0
         interval = _patience(forwarded.contended) / 4
         self._unanswered[sender, forwarded.rid] = local.now + interval, interval
         pending = Pending(
@@ -255,13 +258,16 @@ class Forwarding:
         self, origin: NodeId, forwarded: ForwardTransaction, result: bytes | Failed
     ) -> None:
         local = self._local
+        work_us = local.activity.forwarded_work.pop((origin, forwarded.rid), 0)
         if isinstance(result, Failed):
-            outcome = ForwardedOutcome(forwarded.rid, maybe_applied=result.maybe_applied)
+            outcome = ForwardedOutcome(
+                forwarded.rid, maybe_applied=result.maybe_applied, work_us=work_us
+            )
         else:
             shared = [
                 k for k in forwarded.contended if local.contention.is_shared(k, origin, local.now)
             ]
-            outcome = ForwardedOutcome(forwarded.rid, result, shared=shared)
+            outcome = ForwardedOutcome(forwarded.rid, result, shared=shared, work_us=work_us)
         self._unanswered.pop((origin, forwarded.rid), None)
         self._tell(origin, outcome)
 

@@ -7,6 +7,5 @@ barrier.py      the writes behind a refused read
 desk.py         questions as messages to the node, and its answers as replies
 databases.py    the stored keys of a request, and flushes
 oversized.py    writes that were refused for their size, by the prefixes of their keys
-usage.py        the commands, errors and deletes of one client
 stories.py      where a key lives, and how a request went, as lines of text
 """

@@ -22,8 +22,7 @@ from kvnode.core.functions.registry import Functions
 from kvnode.fronts.common.asking import Known, Question, Run, Together
 from kvnode.fronts.common.barrier import Barrier, unread_keys
 from kvnode.fronts.common.pipeline import Packer, Pipeline
-from kvnode.fronts.common.usage import ClientUsage
-from kvnode.protocol.counts import CommandCounts, PortCounts
+from kvnode.protocol.counts import ClientUsage, CommandCounts, PortCounts
 from kvnode.protocol.notifications import Push, Topic
 
 TOO_LONG = Problem(
@@ -288,6 +287,10 @@ class Guests(Protocol):
     @property
     def totals(self) -> Mapping[str, int]:
         """What Redis clients have done since the boot, by the names of INFO."""
+
+    @property
+    def commands(self) -> PortCounts:
+        """Their commands since the boot."""
 
     def dismiss(self, number: int) -> None:
         """End a connection. If it has just asked for that, it still gets its reply."""

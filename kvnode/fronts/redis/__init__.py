@@ -8,6 +8,7 @@ guarded.py       roles, and connections of a node with keys
 scopes.py        which commands a scoped identity may send
 commands.py      finds the row of a command; COMMAND and HELP
 unsupported.py   the commands of Redis that are missing here
+commandstats.py  calls and work by command, for INFO
 errorstats.py    the errors of a node, for INFO
 keyed.py         commands on keys, as requests to the node
 modes.py         the arguments of KV.MODE

@@ -18,6 +18,7 @@ from kvnode.fronts.common.connection import Guests, Visitor
 from kvnode.fronts.redis.answers import REDIS_VERSION, BudgetOf, eviction_policy, no_budget
 from kvnode.fronts.redis.census import Census
 from kvnode.fronts.redis.cluster import Guide
+from kvnode.fronts.redis.commandstats import CommandStats
 from kvnode.fronts.redis.errorstats import ErrorStats
 from kvnode.fronts.redis.functions.numbers import real
 from kvnode.fronts.redis.resp import Verbatim
@@ -70,6 +71,7 @@ class About:
         self._report, self._ring = report, ring
         self._guests, self._clock = guests, clock
         self.errors = ErrorStats()
+        self._commands = CommandStats()
         self._guide = guide
         self.budget_of: BudgetOf = no_budget
         self._slow = deque() if slow is None else slow
@@ -99,6 +101,7 @@ class About:
             case b"CONFIG", (b"RESETSTAT",):
                 self._forgotten = self._totals(self._report())
                 self.errors.counts.clear()
+                self._commands.reset(self._guests().commands)
                 return OK
             case b"CLIENT", (b"INFO" | b"LIST" as which, *words):
                 filters = words if which == b"LIST" else [b"ID", b"%d" % number]
@@ -136,9 +139,12 @@ class About:
 
     def _info(self, wanted: set[str], db: int) -> bytes:
         everything = not wanted or wanted & {"all", "default", "everything"}
+        sections = self._sections(self.budget_of(db))
+        if wanted & {"all", "everything", "commandstats"}:
+            sections["Commandstats"] = self._commands.rows(self._guests().commands)
         shown = [
             f"# {title}\r\n" + "".join(f"{name}:{value}\r\n" for name, value in rows.items())
-            for title, rows in self._sections(self.budget_of(db)).items()
+            for title, rows in sections.items()
             if everything or title.lower() in wanted
         ]
         return "\r\n".join(shown).encode()

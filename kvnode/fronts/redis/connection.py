@@ -36,7 +36,6 @@ from kvnode.fronts.common.asking import (
 from kvnode.fronts.common.connection import TOO_LONG, Connection, Listener
 from kvnode.fronts.common.databases import in_database
 from kvnode.fronts.common.pipeline import Packer
-from kvnode.fronts.common.usage import DELETING, OTHER_ERROR
 from kvnode.fronts.redis import answers, blocking, databases, pubsub, scans, xread
 from kvnode.fronts.redis import commands as described
 from kvnode.fronts.redis.census import Census
@@ -49,8 +48,8 @@ from kvnode.fronts.redis.resp import NULL_ARRAY, Command, Requests, pack, pack_p
 from kvnode.fronts.redis.scripts.requests import EVALSHA, ScriptCache, pack_only
 from kvnode.fronts.redis.table import ON_KEYS, Handler, code_in
 from kvnode.fronts.redis.transaction import NOT_ON_KEYS, transaction
-from kvnode.fronts.redis.unsupported import reported_name
-from kvnode.protocol.counts import UNKNOWN_COMMAND
+from kvnode.fronts.redis.unsupported import ProbeRefusal, is_probe, reported_name
+from kvnode.protocol.counts import DELETING, OTHER_ERROR, UNKNOWN_COMMAND
 from kvnode.protocol.notifications import Push, Topic, Unsubscribe
 from kvnode.protocol.redis.databases import MARK, stored_key
 from kvnode.protocol.ring import hash_slot
@@ -85,10 +84,6 @@ NO_VERSION = Problem("NOPROTO unsupported protocol version")
 PACKERS: dict[int, Packer] = {2: pack, 3: lambda reply: pack(reply, 3)}
 """By version of the protocol."""
 SCRIPT_PACKERS: dict[Packer, Packer] = {each: partial(pack_only, each) for each in PACKERS.values()}
-EXEC_PACKERS: dict[int, Packer] = {
-    2: lambda reply: NULL_ARRAY[2] if reply is None else pack(reply),
-    3: lambda reply: NULL_ARRAY[3] if reply is None else pack(reply, 3),
-}
 
 
 CHANGEABLE = ("db", "mode", "version", "name", "_follows", "_reads_anywhere", "_silent", "_skips")
@@ -201,7 +196,7 @@ class RedisConnection(Connection):
     def count_error(self, reply: bytes) -> None:
         """Count an error by its first word. A script may have chosen that, so it is not kept as it is."""
         word = reply[1:32].partition(b" ")[0].rstrip()
-        if reply and word != b"MOVED":
+        if reply and word != b"MOVED" and type(reply) is not ProbeRefusal:
             kind = word.decode() if word in ERROR_WORDS else OTHER_ERROR
             self.usage.errors[kind] += 1
             self._errors.counts[kind] += 1
@@ -306,6 +301,9 @@ class RedisConnection(Connection):
                 return
             self._report_unsupported(reported_name(command))
             self._spoilt = True
+            if is_probe(command):
+                self._refuse_probe(spec)
+                return
             request: Request = Known(spec)
         elif spec.handler is Handler.SUBSCRIPTION:
             self._accept_subscribing(spec.name, command[1:])
@@ -322,6 +320,10 @@ class RedisConnection(Connection):
         # After the command, because HELLO answers in the version that it has chosen.
         executes = isinstance(spec, Spec) and spec.name == "exec"
         self._pipeline.add(request, self._packer(executes=executes))
+
+    def _refuse_probe(self, problem: Problem) -> None:
+        packer = self._packer()
+        self._pipeline.add(Known(problem), lambda reply: ProbeRefusal(packer(reply)))
 
     def _stored_keys(self, command: Command) -> list[bytes]:
         spec = look_up(command)
@@ -412,7 +414,15 @@ class RedisConnection(Connection):
         if self._silent or self._skips:
             self._skips = max(self._skips - 1, 0)
             return lambda reply: b""
-        return (EXEC_PACKERS if executes else PACKERS)[self.version]
+        return partial(self._pack_exec, self.version) if executes else PACKERS[self.version]
+
+    def _pack_exec(self, version: int, replies: Reply) -> bytes:
+        """Pack the reply of EXEC, and count the errors in it."""
+        if type(replies) is tuple:
+            for reply in replies:
+                if type(reply) is Problem:
+                    self.count_error(pack(reply))
+        return NULL_ARRAY[version] if replies is None else pack(replies, version)
 
     def _copy(self, args: Args) -> Request:
         return in_mode(databases.copy(args, self.db), self.mode, reads=False)

@@ -21,6 +21,7 @@ Args = Sequence[bytes]
 ScopeRule: TypeAlias = Callable[[Scope, Args, int], bool]
 """Gets the words behind the command's name, and the connection's database."""
 
+HIDDEN_SECTIONS = frozenset((b"keyspace", b"errorstats", b"commandstats"))
 INFO_SECTIONS = (
     b"server",
     b"clients",
@@ -67,7 +68,7 @@ RULES: dict[str, ScopeRule] = {
     "copy": partial(_between_databases, databases.copy),
     "channel": _first_channel,
     "channels": _all_channels,
-    "info": lambda scope, args, db: {b"keyspace", b"errorstats"}.isdisjoint(map(bytes.lower, args)),
+    "info": lambda scope, args, db: HIDDEN_SECTIONS.isdisjoint(map(bytes.lower, args)),
 }
 
 

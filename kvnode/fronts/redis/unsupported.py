@@ -51,11 +51,20 @@ def allowed_in_scripts_of_redis(word: bytes) -> bool:
     return word.decode("latin-1").lower() in _IN_SCRIPTS
 
 
+class ProbeRefusal(bytes):
+    """The packed error for a probe. It does not count as an error of the client."""
+
+
+def is_probe(command: Sequence[bytes]) -> bool:
+    """Whether a command is one of `PROBES`."""
+    return b"|".join(word[:_WORD_BYTES] for word in command[:2]).decode("latin-1").lower() in PROBES
+
+
 def reported_name(command: Sequence[bytes]) -> str:
     """What to tell the operator of a command that has no row. Empty if it has one, or is a probe."""
     words = [word[:_WORD_BYTES].decode("latin-1").lower() for word in command[:2]]
     name, both = words[0], "|".join(words)
-    if both in PROBES or (both if name in PARENTS else name) in SPECS:
+    if is_probe(command) or (both if name in PARENTS else name) in SPECS:
         return ""
     if name in PARENTS:
         is_known = words[1] in _SUBCOMMANDS.split()

@@ -21,7 +21,8 @@ from kvnode import config
 from kvnode.core.node import Node
 from kvnode.core.state.budget import Background
 from kvnode.core.state.instruments import Instruments, TimeSpent
-from kvnode.protocol.activity import ClientLabel, ProcessPause, SlowRequest
+from kvnode.core.state.metering import RequestRecord
+from kvnode.protocol.activity import ProcessPause, SlowRequest
 from kvnode.protocol.history import AskHistory, HistoryRows, ProbeReply
 from kvnode.protocol.measurements import COUNTERS, LinkFigures, NodeSample
 from kvnode.protocol.messages import Error, Failed, NodeReport
@@ -29,10 +30,12 @@ from kvnode.protocol.types import Address, Millis, NodeId
 from kvnode.shell.clients import label_of
 from kvnode.shell.history import summaries
 from kvnode.shell.history.archive import Archive, HistoryRead, is_wanted, sample_record, sample_rows
+from kvnode.shell.history.cgroup import CpuThrottling
+from kvnode.shell.history.conditions import conditions_of, silent_peers
 from kvnode.shell.history.database import SAMPLE_SERIES, StoredRecord
 from kvnode.shell.history.links import LinkMeter
 from kvnode.shell.history.process import ProcessMeter
-from kvnode.shell.history.traffic import TrafficMeter
+from kvnode.shell.history.traffic import TrafficMeter, charge_commands
 from kvnode.shell.synctimer import SyncTimer, overlap_ms
 from kvnode.shell.transport import Transport
 
@@ -54,6 +57,8 @@ class MeterTotals(NamedTuple):
     differing_peers: int = 0
     last_exit: str = ""
     history_failing: bool = False
+    throttled_ms: float = 0
+    work_ms: float = 0
 
 
 class Recorder(Instruments):
@@ -70,6 +75,7 @@ class Recorder(Instruments):
         self.links = LinkMeter(node.local, transport)
         self._process = ProcessMeter()
         self._traffic = TrafficMeter()
+        self._throttling = CpuThrottling()
         self.totals = MeterTotals()
         self.due: Millis = 0.0
         """From when on the loop calls `tend`."""
@@ -104,25 +110,22 @@ class Recorder(Instruments):
 
     # ---- what the core tells and asks ------------------------------------------------------
 
-    def on_sampled(
-        self, client: ClientLabel, request: Any, reply: Any, took: Millis, weight: int
-    ) -> None:
-        """Count it for its client."""
-        self._traffic.on_sampled(client, request, reply, took, weight)
-
-    def on_key(self, key: bytes, took: Millis, weight: int, *, writes: bool) -> None:
-        """Count it for its key."""
-        self._traffic.on_key(key, took, weight, writes=writes)
+    def on_request(self, record: RequestRecord) -> None:
+        """Count it for its client, its key and its command."""
+        self._traffic.on_request(record)
+        if record.client.protocol == "redis":
+            charge_commands(self._local.requests.doors["redis"], record)
 
     def on_items(self, client: Address, rows: int = 0, deletes: int = 0) -> None:
         """Count them for their client."""
         usage = self._traffic.usage_of(self._local.activity.directory.identify(client, 0)[0])
         usage.rows += rows
+        usage.work_us += rows * config.ROW_WORK_US
         usage.deletes += deletes
 
-    def on_conflict(self, key: bytes) -> None:
+    def on_conflict(self, key: bytes, *, aborted: bool = False) -> None:
         """Count it for its key."""
-        self._traffic.on_conflict(key)
+        self._traffic.on_conflict(key, aborted=aborted)
 
     def on_slow(self, entry: SlowRequest) -> None:
         """Keep it."""
@@ -204,7 +207,8 @@ class Recorder(Instruments):
             self._record(report)
         else:  # the start's work is no part of a sample, but the first turn's requests are
             counts = self._read_counts(report)
-            self._counts.update({name: counts[name] for name in ("cpu_ms", "cpu_wait_ms", "keys")})
+            for name in ("cpu_ms", "cpu_wait_ms", "throttled_ms", "keys"):
+                self._counts[name] = counts[name]
         self._since = local.now
         step_ms = config.HISTORY_STEPS_S[0] * 1000
         left_ms = step_ms - local.cluster_wall % step_ms
@@ -240,6 +244,8 @@ class Recorder(Instruments):
         counts["cpu_ms"] = int(reading.process_ms)
         counts["cpu_wait_ms"] = int(reading.loop_wait_ms)
         counts["busy_ms"] = self._local.budget.total_busy_us // 1000
+        counts["throttled_ms"] = self._throttling.total_ms()
+        counts["connections"] = sum(door.connections for door in report.doors)
         counts["keys"] = report.keys
         if report.repair is not None:
             counts["repaired"] = report.repair.keys_repaired + counts["registers_repaired"]
@@ -261,7 +267,12 @@ class Recorder(Instruments):
         grown = self._counts - before
         stops = self._process.pauses()
         pauses = self._process.take_pauses()
+        if grown["connections"]:
+            for label in self._local.activity.directory.connected():
+                self._traffic.usage_of(label).connections += 1
         clients = self._traffic.take_clients()
+        differing = self.links.differing(self.settings_digest)
+        conditions = conditions_of(report, self._node.ring, self._local.clocks_apart, differing)
         buckets = enumerate(zip_longest(report.took, self._took, fillvalue=0))
         return NodeSample(
             since_ms=since_ms,
@@ -292,12 +303,15 @@ class Recorder(Instruments):
             disk_bytes=report.disk_bytes,
             disk_free_bytes=report.disk_free_bytes,
             disk_headroom_bytes=report.disk_headroom_bytes,
-            connections=sum(door.connections for door in report.doors),
+            connections=self._counts["connections"],
             min_disk_free_bytes=report.disk_free_bytes,
             links=tuple(self.links.take(lasted)),
             hot_keys=tuple(self._traffic.take_keys()),
             clients=tuple(clients),
             slowest=max(self._slow, key=lambda entry: entry.took_ms, default=None),
+            throttled_ms=grown["throttled_ms"],
+            silent_peers=dict.fromkeys(silent_peers(report), round(lasted)),
+            conditions=dict.fromkeys(conditions, round(lasted)),
         )
 
     def _add_to_totals(self, sample: NodeSample) -> None:
@@ -320,6 +334,8 @@ class Recorder(Instruments):
             differing_peers=self.links.differing(self.settings_digest),
             last_exit=self.archive.last_exit,
             history_failing=bool(self.archive.failure),
+            throttled_ms=old.throttled_ms + sample.throttled_ms,
+            work_ms=old.work_ms + sum(client.work_ms for client in sample.clients),
         )
 
 

@@ -38,6 +38,7 @@ LOWEST = frozenset(("since_ms", "min_disk_free_bytes"))
 
 CLIENT_RANKS: tuple[Callable[[ClientFigures], float], ...] = (
     *map(attrgetter, ("requests", "deletes", "took_ms", "rows", "reply_bytes")),
+    *map(attrgetter, ("work_ms", "connections", "cut_off")),
     lambda client: sum(client.errors.values()),
 )
 KEY_RANKS = tuple(map(attrgetter, ("reads", "writes", "took_ms", "conflicts")))

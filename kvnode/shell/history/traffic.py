@@ -7,18 +7,16 @@ there are. Never: keeps a value, or counts a redirection as an error.
 from __future__ import annotations
 
 from collections import Counter
-from typing import Any
 
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.fronts.common.usage import ClientUsage
+from kvnode.core.state.metering import RequestRecord
 from kvnode.protocol import requests as m
 from kvnode.protocol.activity import ClientLabel
-from kvnode.protocol.counts import NATIVE_NAMES
+from kvnode.protocol.counts import NATIVE_NAMES, ClientUsage, PortCounts
 from kvnode.protocol.measurements import OTHER_CLIENTS, ClientFigures, KeyFigures, rounded_ms
 from kvnode.protocol.transactions import Transact
-from kvnode.protocol.types import Millis
 
 REDIRECTIONS = (m.STOPPING, m.LATE_FOR_STRONG, m.AFTER_DEADLINE)
 """After these a native client tries again by itself."""
@@ -40,6 +38,7 @@ class TrafficMeter:
         self._clients: dict[ClientLabel, ClientUsage] = {}
         self._keys: dict[bytes, KeyUsage] = {}
         self._conflicts: Counter[bytes] = Counter()
+        self._aborts: Counter[bytes] = Counter()
 
     def usage_of(self, client: ClientLabel) -> ClientUsage:
         """Where this client is counted."""
@@ -54,37 +53,36 @@ class TrafficMeter:
         if reply.message not in REDIRECTIONS:
             self.usage_of(client).errors[reply.error.name.lower()] += 1
 
-    def on_sampled(
-        self, client: ClientLabel, request: Any, reply: Any, took: Millis, weight: int
-    ) -> None:
-        """A request that stands for `weight` others is answered."""
-        usage = self.usage_of(client)
-        usage.took_ms += took * weight
-        if type(reply) is m.Scanned:
-            usage.rows += len(reply.rows) * weight
-        if client.protocol == "native" and type(request) in NATIVE_NAMES:
-            usage.commands[NATIVE_NAMES[type(request)]] += weight
-            usage.deletes += _deletes(request) * weight
-            usage.reply_bytes += _payload_bytes(reply) * weight
-
-    def on_key(self, key: bytes, took: Millis, weight: int, *, writes: bool) -> None:
-        """The key of such a request."""
-        usage = self._keys.get(key)
-        if usage is None:
-            if len(self._keys) >= config.METERED_MAX:
+    def on_request(self, record: RequestRecord) -> None:
+        """Count a request for its client and its key."""
+        weight = record.weight
+        took_ms = record.took_ms * weight
+        usage = self.usage_of(record.client)
+        usage.took_ms += took_ms
+        usage.work_us += record.work_us * weight
+        usage.rows += record.rows * weight
+        if record.client.protocol == "native" and type(record.request) in NATIVE_NAMES:
+            usage.commands[NATIVE_NAMES[type(record.request)]] += weight
+            usage.deletes += _deletes(record.request) * weight
+            usage.reply_bytes += record.reply_bytes * weight
+        key = self._keys.get(record.key)
+        if key is None:
+            if not record.key or len(self._keys) >= config.METERED_MAX:
                 return
-            usage = self._keys[key] = KeyUsage()
-        usage.drawn += 1
-        usage.took_ms += took * weight
-        if writes:
-            usage.writes += weight
+            key = self._keys[record.key] = KeyUsage()
+        key.drawn += 1
+        key.took_ms += took_ms
+        if record.writes:
+            key.writes += weight
         else:
-            usage.reads += weight
+            key.reads += weight
 
-    def on_conflict(self, key: bytes) -> None:
+    def on_conflict(self, key: bytes, *, aborted: bool) -> None:
         """A request has met another one on this key."""
         if key in self._conflicts or len(self._conflicts) < config.METERED_MAX:
             self._conflicts[key] += 1
+            if aborted:
+                self._aborts[key] += 1
 
     def take_clients(self) -> list[ClientFigures]:
         """All clients since the last call."""
@@ -97,12 +95,14 @@ class TrafficMeter:
                 took_ms=rounded_ms(usage.took_ms),
                 rows=usage.rows,
                 reply_bytes=usage.reply_bytes,
+                work_ms=rounded_ms(_work_us(usage) / 1000),
+                connections=usage.connections,
+                cut_off=usage.cut_off,
             )
             for label, usage in self._clients.items()
-            if usage.commands or usage.errors or usage.took_ms or usage.reply_bytes or usage.deletes
         ]
         self._clients.clear()
-        return clients
+        return [each for each in clients if each != ClientFigures(each.client)]
 
     def take_keys(self) -> list[KeyFigures]:
         """The keys since the last call that had conflicts, or were drawn too often for chance."""
@@ -116,10 +116,12 @@ class TrafficMeter:
                 writes=usage.writes,
                 took_ms=rounded_ms(usage.took_ms),
                 conflicts=self._conflicts[key],
+                aborts=self._aborts[key],
             )
             keys.append(figures)
         self._keys.clear()
         self._conflicts.clear()
+        self._aborts.clear()
         return keys
 
 
@@ -131,9 +133,18 @@ def _deletes(request: object) -> int:
     return 0
 
 
-def _payload_bytes(reply: object) -> int:
-    if isinstance(reply, m.Got):
-        return len(reply.record)
-    if isinstance(reply, m.Scanned):
-        return sum([len(row.record) for row in reply.rows])
-    return len(reply.reply) if isinstance(reply, m.Written) else 0
+def _work_us(usage: ClientUsage) -> int:
+    return usage.work_us + sum(usage.commands.values()) * config.COMMAND_WORK_US
+
+
+def charge_commands(port: PortCounts, record: RequestRecord) -> None:
+    """Add the work of a request to its command. A few steps stand for those of a pipeline."""
+    work_us = record.work_us * record.weight
+    if record.command or type(record.request) is not Transact:
+        port.work_us[(record.command or record.function).decode().lower()] += work_us
+    elif steps := record.request.steps:
+        drawn = steps[:: len(steps) // config.TIMED_A_BATCH | 1]
+        for step in drawn:
+            port.work_us[step.function.decode().lower()] += work_us // len(drawn)
+    else:
+        port.work_us["get"] += work_us

@@ -44,7 +44,8 @@ def restrict() -> None:
 
 def serve(node: socket.socket, progress: mmap.mmap) -> None:
     """Answer jobs until the node closes its socket."""
-    interpreter, decoder = Interpreter(), msgspec.msgpack.Decoder(ScriptJob)
+    interpreter = Interpreter(cpu_ns=time.thread_time_ns)
+    decoder = msgspec.msgpack.Decoder(ScriptJob)
     signal.signal(signal.SIGPROF, signal.SIG_DFL)
     gc.freeze()
     restrict()

@@ -128,8 +128,11 @@ def _shebang(source: bytes) -> tuple[bytes, bool]:
 class Interpreter:
     """One state of Lua, for all scripts of a node."""
 
-    def __init__(self, secret: int | None = None) -> None:
-        """secret: what the random numbers of scripts follow from. Only the simulator chooses it."""
+    def __init__(self, secret: int | None = None, cpu_ns: Callable[[], int] = lambda: 0) -> None:
+        """secret: what the random numbers of scripts follow from. Only the simulator chooses it.
+        cpu_ns: the clock by which transactions are metered.
+        """
+        self._cpu_ns = cpu_ns
         self._lua = lua = LuaRuntime(
             encoding=None,
             register_eval=False,
@@ -188,6 +191,8 @@ class Interpreter:
         held, changed, packed, first = shared.paging.open(), {}, [], 0
         self._latest = 0
         self._messages = ()
+        work_us = []
+        began_ns = self._cpu_ns()
         for steps in job.transactions:
             replies, changes = self._transaction(enumerate(steps, first), held, job, begins)
             packed.append(pack_reply(replies))
@@ -197,7 +202,11 @@ class Interpreter:
             shared.transaction += 1
             held |= changes
             changed.update(changes)
+            ended_ns = self._cpu_ns()
+            work_us.append((ended_ns - began_ns) // 1000)
+            began_ns = ended_ns
         result = shared.paging.result(packed, {} if shared.missing else changed)
+        result.work_us = tuple(work_us)
         result.latest = self._latest
         result.messages = self._messages
         if shared.unsupported:

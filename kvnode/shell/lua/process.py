@@ -67,6 +67,14 @@ def take_frames(unread: bytearray) -> list[bytearray]:
     return frames
 
 
+def _with_stopped_scripts(job: ScriptJob, work_us: tuple[int, ...]) -> tuple[int, ...]:
+    """Add the time of scripts that were stopped. The process that measured it has ended."""
+    places = [place for place, steps in enumerate(job.transactions) for _ in steps]
+    stopped = [places[step] for step, problem in job.failed.items() if problem == OVER_TIME]
+    limit_us = int(config.SCRIPT_CPU_S * 1e6)
+    return tuple(own + stopped.count(place) * limit_us for place, own in enumerate(work_us))
+
+
 def _shared_memory() -> int:
     """A descriptor of zeros that two processes can map. Raises `OSError`."""
     if hasattr(os, "memfd_create"):
@@ -171,7 +179,9 @@ class LuaProcess:
         except msgspec.MsgspecError:
             data, results = b"", []
         for result in results:
-            self._open.pop(result.rid, None)
+            job = self._open.pop(result.rid, None)
+            if job is not None and job.failed:
+                result.work_us = _with_stopped_scripts(job, result.work_us)
             self._idle_deaths = 0
         if not data:
             self._bury(child)

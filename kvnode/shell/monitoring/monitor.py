@@ -20,12 +20,12 @@ from kvnode import config
 from kvnode.core.node import Node
 from kvnode.core.state.caches import UNDECLARED
 from kvnode.core.state.outbox import Turn
+from kvnode.protocol.counts import Outcomes
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import Millis
 from kvnode.shell.history.recorder import MeterTotals
-from kvnode.shell.monitoring.outcomes import Outcomes
 from kvnode.shell.unread import Line, Unread
 
 
@@ -71,19 +71,16 @@ class Monitor:
     def attach(self, node: Node, unread: Unread) -> None:
         """The node is made, and its loop begins."""
         self._node, self._unread = node, unread
+        node.local.activity.outcomes = self.outcomes
         self.phase = ""
 
     def on_turn(self, turn: Turn) -> None:
-        """Count the answers of a turn, time commits, and take a sample if one is wanted."""
+        """Time commits, and take a sample if one is wanted."""
         local, committing = self._node.local, self._committing
         while committing and committing[0][0] <= local.outbox.durable:
             self._commits.record(int((local.now - committing.popleft()[1]) * 1000))
         if turn.writes or turn.aside is not None:
             committing.append((turn.number, time.monotonic_ns() / 1e6))
-        if turn.sends:
-            self.outcomes.count(turn.sends)
-        if turn.acks:
-            self.outcomes.count(turn.acks)
         if not self._caught_up:
             lacking = local.standing.recovering or local.standing.voteless
             self._caught_up = local.routes.is_member and local.caches.complete and not lacking

@@ -1,0 +1,56 @@
+"""What a real node charges its Redis clients."""
+
+from __future__ import annotations
+
+import pytest
+import redis
+
+from kvctl.testing import cluster
+from tests.conftest import eventually
+
+
+@pytest.fixture(scope="module")
+def running():
+    with cluster(1) as started:
+        yield started
+
+
+@pytest.fixture
+def door(running):
+    with redis.from_url(running.redis_url, client_name="shop", socket_timeout=60) as server:
+        server.config_resetstat()
+        yield server
+
+
+def test_lua_is_work_and_waiting_is_not(running, door):
+    door.eval("for i = 1, 2e7 do end", 0)
+    door.brpop("jobs", 0.3)
+    door.pipeline(transaction=False).set("a", 1).set("b", 1).set("c", 1).execute()
+    stats = door.info("commandstats")
+    assert stats["cmdstat_eval"]["usec"] > 2_000 > stats["cmdstat_brpop"]["usec"]
+    assert stats["cmdstat_set"] == {"calls": 3, "usec": 330, "usec_per_call": 110}
+    assert "cmdstat_set" in door.info("all") and "cmdstat_set" not in door.info()
+    door.config_resetstat()
+    assert list(door.info("commandstats")) == ["cmdstat_info"]
+    client = running.client(timeout=30)
+
+    def work_us():
+        samples = client.admin.history(0, timeout=30).nodes["n1"].samples
+        own = [each for sample in samples for each in sample.clients if each.client.name == b"shop"]
+        return 1_000 * sum(each.work_ms for each in own)
+
+    assert eventually(lambda: work_us() >= stats["cmdstat_eval"]["usec"], 60)
+
+
+def test_a_script_that_is_stopped_is_charged(door):
+    with pytest.raises(redis.ResponseError, match="was stopped"):
+        door.eval("while true do end", 0)
+    assert door.info("commandstats")["cmdstat_eval"]["usec"] >= 1_000_000
+
+
+def test_errors_inside_exec_count_and_probes_do_not(door):
+    door.pipeline().set("text", 1).sadd("text", 1).lpop("text").execute(raise_on_error=False)
+    for probe in ("CLIENT MAINT_NOTIFICATIONS ON", "CLIENT CAPA redirect", "MODULE LIST"):
+        with pytest.raises(redis.ResponseError):
+            door.execute_command(probe)
+    assert door.info("errorstats") == {"errorstat_WRONGTYPE": {"count": 2}}
