@@ -196,12 +196,12 @@ test-stops: setup
 soak: setup  ## watch the memory, descriptors and disks of real nodes under load: an hour
 	$(BIN)/python -m tools.soak $(FOR)
 
-# 44 incidents on real nodes, which `kvctl diagnose` must name: 20 minutes. Needs strace, and what test-hosts needs.
+# 76 incidents on real nodes, which `kvctl diagnose` must name: 45 minutes. Needs strace, and what test-hosts needs.
 test-incidents: setup
 	$(BIN)/python -m tests.incidents $(FOR)
 
 # Half an hour (or FOR="--minutes 2") of healthy load with a rolling restart, which must raise no finding.
-test-healthy: setup
+test-healthy: setup .venv/workloads/done
 	$(BIN)/python -m tests.incidents.healthy $(FOR)
 
 # 1,000 restarts of each storage engine against a model (or FOR="COUNT SEED"): a quarter of an hour.

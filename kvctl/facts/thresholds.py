@@ -11,10 +11,11 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 
 from kvctl.output import show, tally
-from kvnode.config import Settings, keystate
+from kvnode.config import CLOCKS_APART_MS, Settings, keystate
+from kvnode.protocol.measurements import NodeSample
 from kvnode.protocol.reports import NodeReport
 
-CLOCK_WARN_MS = 2_000
+CLOCK_WARN_MS = CLOCKS_APART_MS
 """Wall clocks that differ by more are worth a warning. The reports of one look are made up to 1.7 s
 apart, so a smaller difference need not come from the clocks."""
 
@@ -47,7 +48,7 @@ def clocks_differ(reports: Iterable[NodeReport]) -> bool:
     return clock_spread_ms(reports) > CLOCK_WARN_MS
 
 
-def disk_is_short(report: NodeReport) -> bool:
+def disk_is_short(report: NodeReport | NodeSample) -> bool:
     """Whether a node has less than twice its headroom free, or no room to grow by a quarter."""
     early = max(DISK_WARN_BYTES, 2 * report.disk_headroom_bytes, report.disk_bytes // 4)
     return report.disk_free_bytes < early

@@ -16,6 +16,7 @@ from typing import NamedTuple, TypeAlias
 
 import psutil
 
+from kvctl.facts.diagnosis.timeline import ONGOING_MS
 from tests.incidents.stage import NODES, Stage, running
 
 CALM_S, INCIDENT_S = 5, 13
@@ -137,7 +138,7 @@ def contended_key(stage: Stage, draw: Draw) -> Steps:
     stage.start_all()
     yield None
     key = f"stock:{draw.rng.randrange(10_000)}"
-    clients = draw.rng.randint(6, 15)
+    clients = draw.rng.randint(6, 15) if draw.variant else draw.rng.randint(240, 300)
     style = "WATCH" if draw.variant else "MULTI"
     with stage.client("contend", key, clients, style):
         time.sleep(INCIDENT_S)
@@ -209,6 +210,111 @@ def background_work(stage: Stage, draw: Draw) -> Steps:
     yield Truth(f"scrubs {count} rows of {kilobytes} KB again and again", (draw.node,))
 
 
+def cpu_limit(stage: Stage, draw: Draw) -> Steps:
+    """Signals stand in for a cgroup, which enforces its limit in periods of 100 ms."""
+    stage.start_all()
+    yield None
+    stopped_ms = draw.rng.randint(50, 80)
+    for _ in range(INCIDENT_S * 10):
+        stage.processes[draw.node].send_signal(signal.SIGSTOP)
+        time.sleep(stopped_ms / 1_000)
+        stage.processes[draw.node].send_signal(signal.SIGCONT)
+        time.sleep(0.1 - stopped_ms / 1_000)
+    yield Truth(f"stopped for {stopped_ms} of every 100 ms", (draw.node,))
+
+
+def recover(stage: Stage) -> None:
+    """Wait until only the history can tell of an incident."""
+    time.sleep(ONGOING_MS / 1_000)
+    stage.kvctl("wait", "converged")
+
+
+def network_partition(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    yield None
+    victim = stage.hosts[draw.node]
+    others = [host for host in stage.hosts.values() if host is not victim]
+    if draw.variant:
+        victim.drop_from(*others)
+    else:
+        for host in others:
+            host.drop_from(victim)
+    time.sleep(INCIDENT_S)
+    for host in stage.hosts.values():
+        host.heal()
+    recover(stage)
+    yield Truth(
+        f"the members' packets {'to' if draw.variant else 'from'} it were dropped", (draw.node,)
+    )
+
+
+def member_down(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    yield None
+    down_s = draw.rng.randint(24, 30)
+    stage.processes[draw.node].terminate()
+    stage.processes[draw.node].wait()
+    time.sleep(down_s)
+    stage.start(draw.node)
+    recover(stage)
+    yield Truth(f"was stopped for {down_s} s", (draw.node,))
+
+
+def full_disk(stage: Stage, draw: Draw) -> Steps:
+    victims = sorted(draw.rng.sample(list(NODES), 2 if draw.variant else 1))
+    for node in victims:
+        stage.hosts[node].sh("mkdir ~/disk; mount -t tmpfs -o size=2g tmpfs ~/disk")
+    stage.start_all()
+    yield None
+    for node in victims:
+        stage.hosts[node].sh("mount -o remount,size=400m ~/disk")
+        free_mb = int(stage.hosts[node].sh("df -m --output=avail ~/disk").split()[-1])
+        stage.hosts[node].sh(f"fallocate -l {free_mb - 24}M ~/disk/other")
+    time.sleep(INCIDENT_S)
+    for node in victims:
+        stage.hosts[node].sh("rm ~/disk/other; mount -o remount,size=2g ~/disk")
+    recover(stage)
+    yield Truth("only 24 MB were free", tuple(victims))
+
+
+def full_cache(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    stage.kvctl("cache", "set", 15, "4MB", "--yes")
+    yield None
+    kilobytes = draw.rng.randint(600, 900)
+    with stage.client("overfill", draw.node, draw.client, kilobytes):
+        time.sleep(INCIDENT_S)
+        yield Truth(f"bursts of {kilobytes} KB pages go into 4 MB", ())
+
+
+def failed_check(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    yield None
+    stage.kvctl("repair", "pause")
+    time.sleep(INCIDENT_S)
+    stage.kvctl("repair", "resume")
+    recover(stage)
+    yield Truth("repair was paused", tuple(NODES))
+
+
+def connection_leak(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    yield None
+    per_s = draw.rng.randint(20, 35)
+    with stage.client("leak", draw.node, draw.client, per_s):
+        time.sleep(INCIDENT_S + CALM_S)
+        yield Truth(f"opens {per_s} connections a second", (draw.client,))
+
+
+def slow_subscriber(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    yield None
+    kilobytes = draw.rng.randint(80, 120)
+    with stage.client("deaf", draw.node, draw.client, kilobytes):
+        time.sleep(INCIDENT_S)
+        yield Truth(f"reads none of its messages of {kilobytes} KB", (draw.client,))
+
+
 CAUSES: dict[str, Callable[[Stage, Draw], Steps]] = {
     "slow disk": slow_disk,
     "stalled process": stalled_process,
@@ -221,5 +327,13 @@ CAUSES: dict[str, Callable[[Stage, Draw], Steps]] = {
     "mass removal": mass_removal,
     "filling disk": filling_disk,
     "background work": background_work,
+    "cpu limit": cpu_limit,
+    "network partition": network_partition,
+    "member down": member_down,
+    "full disk": full_disk,
+    "full cache": full_cache,
+    "failed check": failed_check,
+    "connection leak": connection_leak,
+    "slow subscriber": slow_subscriber,
 }
 """By the name of the rule that must find it."""

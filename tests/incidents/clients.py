@@ -25,8 +25,8 @@ ITEMS = 300
 COSTLY_SCRIPT = "for i = 1, ARGV[1] do redis.call('HSET', KEYS[1], i % 50, i) end"
 
 
-def connect(node: str, name: str) -> Any:
-    return redis.Redis(ip4(NODES[node]), REDIS_PORT, client_name=name, socket_timeout=10)
+def connect(node: str, name: str, db: int = 0) -> Any:
+    return redis.Redis(ip4(NODES[node]), REDIS_PORT, db, client_name=name, socket_timeout=10)
 
 
 def repeat(step: Callable[[], object], pause_s: float = 0.0) -> None:
@@ -145,6 +145,36 @@ def flood(node: str, clients: str) -> None:
         repeat(partial(step, connect(node, f"shop-{number}")))
 
 
+def overfill(node: str, name: str, kilobytes: str) -> None:
+    """Write to the cache in database 15 faster than it evicts."""
+    page = b"x" * 1_000 * int(kilobytes)
+
+    def step(server: Any) -> None:
+        server.set(f"page:{random.randrange(100_000)}", page)
+
+    for _ in range(8):
+        repeat(partial(step, connect(node, name, 15)), 0.2)
+
+
+def leak(node: str, name: str, per_s: str) -> None:
+    """Open a connection for each request, and close none."""
+    servers = []
+
+    def step() -> None:
+        servers.append(connect(node, name))
+        servers[-1].ping()
+
+    repeat(step, 1 / float(per_s))
+
+
+def deaf(node: str, name: str, kilobytes: str) -> None:
+    """Subscribe and read nothing, while another client publishes."""
+    with connect(node, name).pubsub() as subscriber:
+        subscriber.subscribe("news")
+        repeat(partial(connect(node, "feed").publish, "news", bytes(1_000 * int(kilobytes))), 0.02)
+        threading.Event().wait()
+
+
 def congest(queued_bytes: str) -> None:
     """Keep about so much in the queue of this host's link: a full send buffer blocks the sender."""
     with socket.socket(type=socket.SOCK_DGRAM) as sender:
@@ -171,7 +201,7 @@ def spin(core: str) -> None:
 
 PROGRAMS: tuple[Callable[..., None], ...] = (
     *(ordinary, sessions, rows, delete, mistaken, expensive),
-    *(contend, flood, congest, fill, spin),
+    *(contend, flood, overfill, leak, deaf, congest, fill, spin),
 )
 
 if __name__ == "__main__":

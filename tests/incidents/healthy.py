@@ -1,4 +1,4 @@
-"""Run clients of all protocols on healthy nodes, with one rolling restart, and print each finding.
+"""Run clients of all protocols and job queues on healthy nodes, with one rolling restart.
 
 Asks every minute, and at the end for the whole time. Exits with 1 if there was a finding: its evidence
 shows whether it is true of the machine.
@@ -9,7 +9,10 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+import tempfile
 import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from kvctl import Client
@@ -20,8 +23,36 @@ from kvctl.operate.look import look
 from kvctl.render.diagnosis import diagnosis_view
 from kvctl.testing import cluster
 from tests.incidents.saved import save
+from tools.live.applications import QUEUES, Application
 from tools.live.aws import client_environment
 from tools.soak.load import running_load
+
+JOB_PAUSE_MS = 200
+
+
+@contextmanager
+def running_queues(urls: Sequence[str]) -> Iterator[dict[str, Application]]:
+    """Celery and BullMQ, each with a steady producer at one node, and a worker at each other one."""
+    settings = {"JOBS": str(10**9), "PAUSE_MS": str(JOB_PAUSE_MS)}
+    applications = {}
+    with ExitStack() as stack:
+        for name in ("celery", "bullmq"):
+            folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+            producer, worker = QUEUES[name]
+            for url in urls:
+                applications[name] = Application(folder, url, **settings)
+                line = producer if url == urls[0] else worker
+                stack.enter_context(applications[name].started(line))
+        yield applications
+
+
+def count_jobs(queues: dict[str, Application], done: dict[str, int]) -> None:
+    """Print how many jobs each queue has run, which must be more than the last time."""
+    for name, application in queues.items():
+        count = len(application.done)
+        assert count > done.get(name, 0), f"{name} has stalled: {application.output}"
+        done[name] = count
+        print(f"  {name} has run {count:,} jobs", flush=True)
 
 
 def print_new_findings(client: Client, since_s: float, seen: set[object]) -> None:
@@ -40,8 +71,8 @@ def main() -> int:
     parser.add_argument("--rate", type=int, default=150, help="requests a second")
     parser.add_argument("--keep", type=Path, metavar="FILE", help="save the history here")
     args = parser.parse_args()
-    if args.minutes < 2 or args.rate < 1:
-        parser.error("--minutes must be at least 2, and --rate at least 1")
+    if args.minutes < 1 or args.rate < 1:
+        parser.error("--minutes and --rate must be at least 1")
     seen: set[object] = set()
     with cluster() as running:
         environment = client_environment(running.dynamodb_endpoint)
@@ -49,11 +80,17 @@ def main() -> int:
         os.environ.update(environment)
         client = running.client(timeout=10)
         began = time.time()
-        with running_load([running.node(name) for name in running.nodes], args.rate) as workers:
+        nodes = [running.node(name) for name in running.nodes]
+        done: dict[str, int] = {}
+        with (
+            running_load(nodes, args.rate) as workers,
+            running_queues([node.redis_url for node in nodes]) as queues,
+        ):
             for minute in range(1, args.minutes + 1):
                 time.sleep(max(0, began + 60 * minute - time.time()))
                 answered = sum(worker.answered for worker in workers)
                 print(f"minute {minute}: {answered:,} requests answered", flush=True)
+                count_jobs(queues, done)
                 print_new_findings(client, RECENT_S, seen)
                 if minute == args.minutes // 2:
                     for name in running.nodes:

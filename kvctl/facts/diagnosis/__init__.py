@@ -2,10 +2,14 @@
 
 causes.py    the table of rules, which explains which, and the order of findings. Read this first
 timeline.py  the samples of all nodes, and the episodes in which a condition held
-machines.py  restarts, stalled processes, slow disks and filling disks
+machines.py  restarts, CPU limits, stalled processes, slow disks and filling disks
 links.py     slow and lossy links
+members.py   network partitions, and members that were down
+checks.py    full disks, full caches, and what else `kvctl check` would have reported
 load.py      overload, contended keys and background work
-clients.py   expensive clients, clients that get errors, mass deletes and expiry
+clients.py   expensive clients, clients that get errors or are cut off, mass deletes and expiry
+growth.py    connections that only grow
+unexplained.py latency and errors that no other rule explains
 summaries.py which summaries of a long history deserve a look at their samples
 wording.py   times, durations and names in sentences
 """

@@ -15,13 +15,23 @@ from msgspec import Struct
 
 from kvctl.client.admin.history import ClusterHistory
 from kvctl.facts.advice import elsewhere
-from kvctl.facts.diagnosis import clients, links, load, machines
+from kvctl.facts.diagnosis import (
+    checks,
+    clients,
+    growth,
+    links,
+    load,
+    machines,
+    members,
+    unexplained,
+)
 from kvctl.facts.diagnosis.timeline import Episode, Incident, Timeline, latency_ms
 from kvctl.facts.diagnosis.wording import clock, duration
 from kvctl.facts.evidence import Evidence
 from kvctl.facts.health import span
 from kvctl.facts.rules import FAIL, NOBODY, NOTE, WARN, Finding
 from kvctl.output import show, tally
+from kvnode.protocol.measurements import FIRST
 
 RECENT_MS = 60_000
 """An incident that has just ended ranks with those that last."""
@@ -44,28 +54,39 @@ class HistoryRule(NamedTuple):
     """Earlier rules whose incidents can cause this one."""
 
 
-OUTAGES = ("restart loop", "crash", "stalled process", "bad link")
+OUTAGES = ("restart loop", "crash", "cpu limit", "stalled process", "bad link", "network partition")
 """These can make a node look down."""
-MACHINES = (*OUTAGES, "slow disk")
-LOADS = ("mass removal", "contended key", "expensive client", "overload")
+MACHINES = (*OUTAGES, "member down", "slow disk")
+REFUSALS = ("full disk", "full cache", "failed check")
+LOADS = ("mass removal", "expensive client", "contended key", "overload")
+UNEXPLAINED = "unexplained"
 RULES = (
     HistoryRule("restart loop", machines.restart_loops),
     HistoryRule("crash", machines.crashes),
-    HistoryRule("stalled process", machines.stalled_processes),
+    HistoryRule("cpu limit", machines.cpu_limits),
+    HistoryRule("stalled process", machines.stalled_processes, ("cpu limit",)),
     HistoryRule("bad link", links.bad_links),
+    HistoryRule("network partition", members.partitions, ("bad link",)),
+    HistoryRule("member down", members.members_down, ("restart loop",)),
     HistoryRule("slow disk", machines.slow_disks),
+    HistoryRule("full disk", checks.full_disks),
     HistoryRule("filling disk", machines.filling_disks),
+    HistoryRule("full cache", checks.full_caches),
+    HistoryRule("failed check", checks.failed_checks),
     HistoryRule("mass removal", clients.mass_removals),
-    HistoryRule("contended key", load.contended_keys, MACHINES),
+    HistoryRule("expensive client", clients.expensive_clients, ("mass removal",)),
+    HistoryRule("contended key", load.contended_keys, (*MACHINES, "expensive client")),
     HistoryRule(
-        "expensive client", clients.expensive_clients, (*MACHINES, "mass removal", "contended key")
-    ),
-    HistoryRule(
-        "overload", load.overloads, ("stalled process", "contended key", "expensive client")
+        "overload",
+        load.overloads,
+        ("cpu limit", "stalled process", "contended key", "expensive client"),
     ),
     HistoryRule("background work", load.background_work, (*MACHINES, *LOADS)),
-    HistoryRule("client errors", clients.client_errors, (*MACHINES, *LOADS)),
-    HistoryRule("cpu shortage", machines.cpu_shortages, LOADS),
+    HistoryRule("connection leak", growth.connection_leaks),
+    HistoryRule("slow subscriber", clients.slow_subscribers),
+    HistoryRule("client errors", clients.client_errors, (*MACHINES, *REFUSALS, *LOADS)),
+    HistoryRule("cpu shortage", machines.cpu_shortages, ("cpu limit", *LOADS)),
+    HistoryRule(UNEXPLAINED, unexplained.rises),
 )
 """The most important first."""
 
@@ -129,7 +150,8 @@ def unseen(history: ClusterHistory, since_ms: int, until_ms: int) -> Iterator[st
         if kept.problem:
             yield f"{show(node)}: {show(kept.problem)}"
         covered = [(sample.since_ms, sample.until_ms) for sample in kept.samples]
-        edges = [(0, since_ms), *covered, (min(until_ms, kept.wall_ms), 0)]
+        founded_ms = max((s.wall_ms for s in kept.starts if s.last_exit == FIRST), default=0)
+        edges = [(0, max(since_ms, founded_ms)), *covered, (min(until_ms, kept.wall_ms), 0)]
         gaps = [(end, start) for (_, end), (start, _) in pairwise(edges) if start - end > GAP_MS]
         if gaps:
             began, ended = max(gaps, key=lambda gap: gap[1] - gap[0])
@@ -145,13 +167,29 @@ def _root_causes(timeline: Timeline) -> list[RootCause]:
     for rule in RULES:
         possible = [cause for cause in causes if cause.rule in rule.explained_by]
         for incident in rule.find(timeline):
-            for cause in possible:
-                if not incident.independent and _covers(cause.incident.episode, incident.episode):
-                    cause.symptoms.append(incident)
-                    break
-            else:
+            if rule.name == UNEXPLAINED and _has_cause(incident, causes):
+                continue
+            explaining = [cause for cause in possible if _explains(cause.incident, incident)]
+            if not explaining:
                 causes.append(RootCause(rule.name, incident, []))
-    return causes
+            elif not incident.needs_symptom:
+                explaining[0].symptoms.append(incident)
+    return [cause for cause in causes if cause.symptoms or not cause.incident.needs_symptom]
+
+
+def _explains(cause: Incident, symptom: Incident) -> bool:
+    return not (cause.harmless or symptom.independent) and _covers(cause.episode, symptom.episode)
+
+
+def _has_cause(rise: Incident, causes: Iterable[RootCause]) -> bool:
+    """Whether other incidents fill much of the time in which latency or errors were high."""
+    episodes = [cause.incident.episode for cause in causes if not cause.incident.harmless]
+    shared_ms = sum(
+        episode.length_ms + 2 * SYMPTOM_SLACK_MS
+        for episode in episodes
+        if episode.overlaps(rise.episode)
+    )
+    return 2 * shared_ms >= rise.episode.length_ms
 
 
 def _covers(cause: Episode, symptom: Episode) -> bool:

@@ -19,12 +19,13 @@ from kvctl.facts.diagnosis.wording import (
 )
 from kvctl.facts.evidence import Evidence, TimeSeries
 from kvctl.output import show, size, tally
+from kvnode import config
 from kvnode.protocol.activity import ClientLabel
 from kvnode.protocol.measurements import OTHER_CLIENTS, ClientFigures, NodeSample
 
-COSTLY_MS_PER_S = 250
+COSTLY_MS_PER_S = 50
 COSTLY_COMMAND_MS = 20
-COSTLY_FACTOR = 5
+COSTLY_SHARE = 0.5
 COSTLY_ROWS_PER_S = 2_000
 
 ERRORS_MIN = 20
@@ -82,50 +83,89 @@ def _plot(
 
 
 def expensive_clients(timeline: Timeline) -> Iterator[Incident]:
-    """Clients that scan all the time, or whose commands take far longer than the others'."""
+    """Clients that cause most of a node's work by scans, or with few requests."""
     for label, episode in _episodes(timeline, _is_costly):
         if not episode.sustained:
             continue
         own = _figures(label, episode.samples)
         commands = added(each.commands for each in own)
-        took_ms = sum(each.took_ms for each in own)
+        work_ms = sum(map(_work_ms, own))
         rows = sum(each.rows for each in own)
-        all_ms = sum(each.took_ms for sample in episode.samples for each in sample.clients)
+        all_ms = sum(_work_ms(each) for sample in episode.samples for each in sample.clients)
         slowest = Counter(
             sample.slowest.command
             for sample in episode.samples
             if sample.slowest and sample.slowest.client == label
         )
+        if not commands:
+            continue
         command = show(slowest.most_common(1)[0][0] if slowest else commands.most_common(1)[0][0])
-        share = f"it had {percent(took_ms / all_ms)} of all request time on {listed(episode.nodes)}"
+        share = (
+            f"it caused {percent(work_ms / all_ms)} of the clients' work on {listed(episode.nodes)}"
+        )
         work = (
             f"it sent {ranked(commands)}; that scanned {tally(rows, 'row')} "
             f"and returned {size(sum(each.reply_bytes for each in own))}"
         )
-        plot = _plot(timeline, episode, label, lambda each: each.took_ms)
+        plot = _plot(timeline, episode, label, _work_ms)
         yield Incident(
             episode=episode,
             subjects=(client_name(label),),
             sentence=f"{client_text(label)} {episode.tense('sends', 'sent')} expensive commands, "
-            f"above all {command}: {duration(took_ms / commands.total())} each",
-            evidence=(Evidence(share, "its request time", "ms/s", plot), Evidence(work)),
+            f"above all {command}: {duration(work_ms / commands.total())} of work each",
+            evidence=(Evidence(share, "its work", "ms/s", plot), Evidence(work)),
             next=f"make it send {command} less often, or for less data; kvctl activity shows the slow log",
             independent=rows >= COSTLY_ROWS_PER_S * episode.length_ms / 1_000,
         )
 
 
+def _work_ms(figures: ClientFigures) -> float:
+    """Of a node of 0.5.0, only the work of scans is known."""
+    return figures.work_ms or figures.rows * config.ROW_WORK_US / 1_000
+
+
 def _is_costly(sample: NodeSample, figures: ClientFigures) -> bool:
-    if figures.took_ms < COSTLY_MS_PER_S * sample.seconds or not figures.requests:
+    if not _is_heavy(sample, figures):
         return False
-    if figures.rows >= COSTLY_ROWS_PER_S * sample.seconds:
-        return True
-    others = [each for each in sample.clients if each is not figures and each.took_ms]
-    others_ms = sum(each.took_ms for each in others)
-    requests = sum(each.requests for each in others)
-    if not requests or figures.took_ms < others_ms:
+    heavy_ms = sum(_work_ms(each) for each in sample.clients if _is_heavy(sample, each))
+    return heavy_ms >= COSTLY_SHARE * sum(map(_work_ms, sample.clients))
+
+
+def _is_heavy(sample: NodeSample, figures: ClientFigures) -> bool:
+    work_ms = _work_ms(figures)
+    if work_ms < COSTLY_MS_PER_S * sample.seconds:
         return False
-    limit_ms = max(COSTLY_COMMAND_MS, COSTLY_FACTOR * others_ms / requests)
-    return figures.took_ms / figures.requests >= limit_ms
+    scans = figures.rows >= COSTLY_ROWS_PER_S * sample.seconds
+    return scans or work_ms >= COSTLY_COMMAND_MS * figures.requests
+
+
+# ---- subscribers -------------------------------------------------------------------------------
+
+
+def slow_subscribers(timeline: Timeline) -> Iterator[Incident]:
+    """Subscribers that a node has disconnected, because they did not read their messages."""
+    for episode in timeline.episodes(Hit(node, s) for node, s in timeline if _cut_off(s)):
+        labels: Counter[ClientLabel] = Counter()
+        for sample in episode.samples:
+            labels.update({each.client: each.cut_off for each in sample.clients if each.cut_off})
+        del labels[OTHER_CLIENTS]
+        worst = [label for label, _ in labels.most_common(1)]
+        count = sum(map(_cut_off, episode.samples))
+        text = f"{listed(episode.nodes)} disconnected {tally(count, 'subscriber')}"
+        yield Incident(
+            episode=episode,
+            subjects=tuple(map(client_name, worst)),
+            sentence=f"{client_text(worst[0]) if worst else 'a subscriber'} was cut off, "
+            "because it read its messages too slowly",
+            evidence=(Evidence(text, "subscribers cut off", "", timeline.plot(episode, _cut_off)),),
+            effect="it has missed messages",
+            next="make it read faster, publish less, or use a stream, which keeps its entries",
+            harmless=True,
+        )
+
+
+def _cut_off(sample: NodeSample) -> int:
+    return sample.counters.get("subscribers_cut_off", 0)
 
 
 # ---- errors ------------------------------------------------------------------------------------
@@ -160,14 +200,25 @@ def client_errors(timeline: Timeline) -> Iterator[Incident]:
             effect=effect,
             next=f"look for {kind} in that client's log: the reply says why",
             independent=kind in MISTAKES,
+            harmless=True,
         )
 
 
 def _errors(figures: ClientFigures) -> Counter[str]:
     errors = Counter({k: count for k, count in figures.errors.items() if k not in ROUTINE_ERRORS})
-    # After HELLO, Redis libraries try an optional CLIENT subcommand, and ignore its refusal.
+    if figures.work_ms:
+        return errors
+    # Nodes of 0.5.0 count the refusal of an optional CLIENT subcommand that libraries try after HELLO.
     probes = min(figures.commands.get("hello", 0), figures.commands.get("client", 0))
     return errors - Counter(ERR=probes)
+
+
+def cluster_errors(sample: NodeSample) -> int:
+    """The errors that are not the clients' own. Without the role `admin`, failed gets and puts."""
+    if not sample.clients:
+        return min(sample.errors, sample.failures)
+    errors = added(_errors(each) for each in sample.clients if each.errors)
+    return sum(count for kind, count in errors.items() if kind not in MISTAKES)
 
 
 def _has_errors(_: NodeSample, figures: ClientFigures) -> bool:

@@ -21,7 +21,7 @@ from kvctl.facts.diagnosis.wording import client_text, duration, listed, percent
 from kvctl.facts.evidence import Evidence
 from kvctl.output import show, tally
 from kvnode.protocol.activity import ClientLabel
-from kvnode.protocol.measurements import OTHER_CLIENTS, NodeSample
+from kvnode.protocol.measurements import OTHER_CLIENTS, ClientFigures, KeyFigures, NodeSample
 
 SATURATED_MS_PER_S = 800
 REFUSED_SHARE = 0.01
@@ -30,6 +30,9 @@ OVERLOAD_REQUESTS_PER_S = 200
 
 CONFLICTS_PER_S = 3
 CONFLICTS_MIN = 100
+FELT_MS = 25
+FELT_FACTOR = 4
+"""Clients feel contention if their requests take so long, and so many times as long as a get or put."""
 
 BACKGROUND_MS_PER_S = 150
 CALM_WORK_SHARE = 0.25
@@ -100,11 +103,11 @@ def _overload(timeline: Timeline, episode: Episode) -> Incident:
 
 
 def contended_keys(timeline: Timeline) -> Iterator[Incident]:
-    """Keys whose requests keep getting in each other's way. A key that is only busy is none."""
+    """Keys whose requests keep getting in each other's way, so that clients wait or try again."""
     hits: defaultdict[bytes, list[Hit]] = defaultdict(list)
     for node, sample in timeline:
         for figures in sample.hot_keys:
-            if figures.conflicts >= CONFLICTS_PER_S * sample.seconds:
+            if figures.conflicts >= CONFLICTS_PER_S * sample.seconds and _is_felt(sample, figures):
                 hits[figures.key].append(Hit(node, sample))
     found = [
         (sum(_conflicts(key, sample) for sample in timeline.during(episode)), key, episode)
@@ -128,6 +131,21 @@ def contended_keys(timeline: Timeline) -> Iterator[Incident]:
             effect="requests for this key queue up or start again",
             next="split the key, or change it by single commands instead of transactions",
         )
+
+
+def _is_felt(sample: NodeSample, key: KeyFigures) -> bool:
+    if key.aborts >= CONFLICTS_PER_S * sample.seconds:
+        return True
+    limit_ms = max(FELT_MS, FELT_FACTOR * (latency_ms([sample], 50) or 0))
+    if requests := key.reads + key.writes:
+        return key.took_ms >= limit_ms * requests
+    # A request is timed under its first key only.
+    return any(each.took_ms >= limit_ms * _round_trips(each) for each in sample.clients)
+
+
+def _round_trips(client: ClientFigures) -> int:
+    """About how many requests it has waited for. A transaction has at least four commands."""
+    return max(1, client.requests - 3 * client.commands.get("exec", 0))
 
 
 def _conflicts(key: bytes, sample: NodeSample) -> int:

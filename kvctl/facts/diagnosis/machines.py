@@ -1,9 +1,11 @@
-"""The rules about one machine: restarts, a stalled process, a slow disk and a filling disk."""
+"""The rules about one machine: restarts, a CPU limit, a stalled process, a slow disk and a filling disk."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
+
+from msgspec.structs import replace
 
 from kvctl.facts.diagnosis.timeline import (
     Episode,
@@ -32,6 +34,9 @@ STALLED_SHARE = 0.02
 STARVED_MS_PER_S = 400
 STARVED_FACTOR = 3
 """A starved process waits so many times as long for a processor as it uses one."""
+LIMITED_MS_PER_S = 200
+LIMITED_FACTOR = 1.5
+"""Short pauses must be so many times the wait for a processor, which causes such pauses too."""
 
 SLOW_SYNC_MS = 25
 SLOW_SYNC_FACTOR = 4
@@ -136,6 +141,41 @@ def is_busy(sample: NodeSample) -> bool:
     """Whether the node itself was slow, which lengthens all that it times."""
     lost_ms = max(sample.busy_ms, sample.cpu_wait_ms, sample.paused_ms)
     return lost_ms >= BUSY_MS_PER_S * sample.seconds
+
+
+def is_stalled(sample: NodeSample) -> bool:
+    """Whether the process may have been too slow to send and read heartbeats."""
+    return sample.pauses.max_ms >= STALLED_MS / 2 or sample.pending_sync_ms >= HUNG_SYNC_MS
+
+
+def cpu_limits(timeline: Timeline) -> Iterator[Incident]:
+    """Processes that their cgroup throttles, or that are stopped for a part of each short period."""
+    for node, samples in timeline.samples.items():
+        for episode in timeline.sustained(Hit(node, s) for s in samples if _is_limited(s)):
+            stall = _stall(timeline, episode, starved=False)
+            lost = percent(per_second(episode.samples, _stalled_ms) / 1_000)
+            if throttled_ms := sum(sample.throttled_ms for sample in episode.samples):
+                how = "by the CPU limit of its cgroup"
+                text = f"Linux throttled the cgroup for {duration(throttled_ms)}"
+            else:
+                pauses = combined(sample.pauses for sample in episode.samples)
+                how = "as by a CPU limit"
+                text = f"it had {tally(pauses.count, 'pause')} of about {duration(pauses.mean_ms)}"
+            yield replace(
+                stall,
+                sentence=f"{show(node)} {episode.be} held back {lost} of the time, {how}",
+                evidence=(*stall.evidence, Evidence(text)),
+                next=f"raise the CPU limit of {show(node)}'s container, service or VM",
+            )
+
+
+def _is_limited(sample: NodeSample) -> bool:
+    least_ms = LIMITED_MS_PER_S * sample.seconds
+    if min(sample.throttled_ms, _stalled_ms(sample)) >= least_ms:
+        return True
+    if sample.pauses.mean_ms >= LONG_PAUSE_MS or 2 * sample.pauses.max_ms > sample.paused_ms:
+        return False
+    return sample.paused_ms >= max(least_ms, LIMITED_FACTOR * sample.cpu_wait_ms)
 
 
 def stalled_processes(timeline: Timeline) -> Iterator[Incident]:
@@ -338,5 +378,6 @@ def _filling_disk(timeline: Timeline, episode: Episode) -> Incident:
             Evidence(f"the node's own files grew by {size(grown)}", "data on disk", "MB", own),
         ),
         effect=f"below {size(last.disk_headroom_bytes)} free, {node} takes no new data",
+        harmless=True,
         next=advice,
     )

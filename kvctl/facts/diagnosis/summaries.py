@@ -12,7 +12,7 @@ from itertools import chain, zip_longest
 from msgspec.structs import replace
 
 from kvctl.client.admin.history import ClusterHistory, NodeHistory
-from kvctl.facts.diagnosis import clients, links, load, machines
+from kvctl.facts.diagnosis import clients, growth, links, load, machines
 from kvctl.facts.diagnosis.timeline import SUSTAINED_S, typical
 from kvnode.protocol.measurements import NodeSample
 
@@ -29,6 +29,11 @@ SIGNS: tuple[tuple[Callable[[NodeSample], float], float], ...] = (
     (lambda s: s.overloaded, SUSTAINED_S),
     (lambda s: sum(key.conflicts for key in s.hot_keys), load.CONFLICTS_PER_S * SUSTAINED_S),
     (lambda s: sum(each.rows for each in s.clients), clients.COSTLY_ROWS_PER_S * SUSTAINED_S),
+    (lambda s: sum(each.work_ms for each in s.clients), clients.COSTLY_MS_PER_S * SUSTAINED_S),
+    (lambda s: sum(s.silent_peers.values()), 1),
+    (lambda s: sum(s.conditions.values()), 1),
+    (lambda s: s.connections, growth.LEAKED_MIN),
+    (lambda s: sum(s.slow.values()), clients.ERRORS_MIN),
     (lambda s: s.errors, clients.ERRORS_MIN),
 )
 """A figure of a summary, and the least value at which a rule may find something in it."""

@@ -80,6 +80,10 @@ class Episode(Struct, frozen=True):
         """The form of "to be" for its nodes."""
         return self.tense("is", "was") if len(self.nodes) == 1 else self.tense("are", "were")
 
+    def overlaps(self, other: Episode) -> bool:
+        """Whether the two share a moment."""
+        return self.began_ms <= other.ended_ms and other.began_ms <= self.ended_ms
+
     def tense(self, present: str, past: str) -> str:
         """The words that fit."""
         return present if self.ongoing else past
@@ -98,6 +102,10 @@ class Incident(Struct, frozen=True, kw_only=True):
     """What clients saw, apart from latency and failures."""
     independent: bool = False
     """Whether no other incident can have caused it."""
+    harmless: bool = False
+    """Whether it cannot have caused another one."""
+    needs_symptom: bool = False
+    """Whether it is reported only as the cause of another one: it is routine, or `check` shows it now."""
 
 
 class Timeline:

@@ -17,6 +17,7 @@ from kvnode.protocol.measurements import (
     ClientFigures,
     KeyFigures,
     LinkFigures,
+    NodeCondition,
     NodeSample,
     Start,
     Timing,
@@ -94,9 +95,17 @@ SLOW_DISK = {"syncs": timing(10, 150)}
 PAUSED = {"pauses": timing(1, 450)}
 STARVED = {"cpu_wait_ms": 1_800, "pauses": timing(5, 250)}
 OVERLOADED = {"requests": 20_000, "busy_ms": 1_950, "cpu_ms": 1_900}
-CONTENDED = {"hot_keys": (KeyFigures(b"stock", conflicts=80),)}
+CONTENDED = {"hot_keys": (KeyFigures(b"stock", writes=80, took_ms=8_000, conflicts=80),)}
 SCANNING = with_cron({"keys": 10}, took_ms=1_800, rows=100_000)
 SCRUBBING = {"background_ms": {"scrub": 1_900}, "busy_ms": 1_500}
+LIMITED = {"pauses": timing(20, 55)}
+REFUSED = {"errors": 40} | with_cron({"set": 40}, errors={"CLUSTERDOWN": 40}, work_ms=4)
+LEAKING = {
+    "connections": lambda second: second - 120,
+    "clients": lambda second: (WEB, ClientFigures(CRON, {"ping": 2}, connections=second - 120)),
+}
+CUT_OFF = {"seconds": [120], "counters": {"subscribers_cut_off": 1}}
+PAST = range(120, 160)
 FALL = {"seconds": [120], "keys": 7_000, "keys_removed": 3_000}
 
 
@@ -136,7 +145,26 @@ def test_a_slow_disk_is_told_with_its_figures_and_its_time():
         (SCRUBBING | {"latency": {50: 100}}, ("background work", "n3")),
         (with_cron({"sadd": 9}, errors={"WRONGTYPE": 9}), ("client errors", "cron")),
         (STARVED | {"victims": NODES}, ("cpu shortage", *NODES)),
+        (LIMITED, ("cpu limit", "n3")),
+        (STARVED | {"throttled_ms": 1_500}, ("cpu limit", "n3")),
+        (with_cron({"eval": 4}, work_ms=600), ("expensive client", "cron")),
+        (with_cron({"keys": 1}, rows=7_000, work_ms=140), ("expensive client", "cron")),
+        (
+            {"hot_keys": (KeyFigures(b"stock", conflicts=80, aborts=80),)},
+            ("contended key", "stock"),
+        ),
+        (LEAKING, ("connection leak", "cron")),
+        (LEAKING | {"clients": ()}, ("connection leak",)),
+        (CUT_OFF | with_cron({}, cut_off=1), ("slow subscriber", "cron")),
+        (CUT_OFF, ("slow subscriber",)),
+        ({"silent_peers": {"n1": 2_000}}, ("network partition", "n1", "n3")),
+        ({"seconds": PAST, "disk_free_bytes": GB // 4}, ("failed check", "n3")),
+        ({"latency": {70: 100}}, ("unexplained", "n3")),
         # A cause with its symptoms.
+        (REFUSED | {"conditions": {"disk full": 2_000}}, ("full disk", "n3")),
+        (REFUSED | {"counters": {"cache_writes_refused": 40}}, ("full cache",)),
+        (REFUSED | {"conditions": {"votes": 2_000}}, ("failed check", "n3")),
+        (SLOW_DISK | {"latency": {70: 100}}, ("slow disk", "n3")),
         (STARVED | SLOW_DISK | {"links": links("n3", 80)}, ("stalled process", "n3")),
         (SLOW_DISK | CONTENDED | with_cron({"set": 10}, took_ms=1_500), ("slow disk", "n3")),
         (SCANNING | OVERLOADED, ("expensive client", "cron")),
@@ -160,6 +188,14 @@ def test_each_cause_gives_one_finding(figures, expected):
         {"victims": NODES, "seconds": range(600), "syncs": timing(20, 30)},
         {"disk_free_bytes": lambda second: 50 * GB - second},
         {"hot_keys": (KeyFigures(b"popular", reads=9_000),)},
+        {"hot_keys": (KeyFigures(b"jobs", writes=80, took_ms=400, conflicts=80),)},
+        with_cron({"brpop": 10}, took_ms=1_900, work_ms=2),
+        with_cron({"evalsha": 400}, work_ms=600),
+        LIMITED | {"cpu_wait_ms": 1_000, "cpu_ms": 900},
+        {"connections": 500},
+        {"connections": lambda second: second, "requests": lambda second: 10 * second},
+        {"seconds": PAST, "conditions": {"recovering": 2_000}},
+        {"seconds": [120], "silent_peers": {"n1": 2_000}},
         {"deletes": 5_000},
         FALL | {"counters": {"evicted": 3_000}},
         SCRUBBING,
@@ -228,8 +264,8 @@ def test_names_cannot_steer_the_terminal():
     client = ClientFigures(label, {"\x1b": 9}, {"\x1b": 9})
     found = notes(history(clients=(client,)))
     found += notes(history(clients=(replace(client, took_ms=1_900, rows=10**6),)))
-    found += notes(history(hot_keys=(KeyFigures(b"\x1b", conflicts=80),)))
-    assert len(found) == 3
+    found += notes(history(hot_keys=(KeyFigures(b"\x1b", conflicts=80, aborts=80),)))
+    assert len(found) == 4
     assert "\x1b" not in diagnosis_view(found, Diagnosis(0, 1, found, [])).text
 
 
@@ -283,4 +319,65 @@ def test_steady_background_work_is_not_blamed_for_a_slow_moment():
         background_ms=lambda second: {"cleanup": 340 if second in slow else 220},
         latency=lambda second: {50 if second in slow else 36: 100},
     )
-    assert not notes(steady)
+    assert named(notes(steady)) == [("unexplained", "n3")]
+
+
+def without_n3(seconds, **figures):
+    """A history in which n1 and n2 do not hear n3 for some time."""
+    return history(seconds, ("n1", "n2"), silent_peers={"n3": 2_000}, **figures)
+
+
+def with_n3_stopped(seconds, how, **figures):
+    measured = without_n3(seconds, **figures)
+    samples = tuple(healthy("n3", second) for second in range(0, 600, 2) if second not in seconds)
+    start = Start(BEGIN_MS + seconds.stop * 1_000, 2, how, BEGIN_MS + seconds.start * 1_000)
+    measured.nodes["n3"] = replace(measured.nodes["n3"], samples=samples, starts=(start,))
+    return measured
+
+
+def test_a_partition_that_is_over_explains_its_errors():
+    measured = without_n3(PAST)
+    alone = history(PAST, silent_peers={"n1": 2_000, "n2": 2_000}, **REFUSED)
+    measured.nodes["n3"] = alone.nodes["n3"]
+    (finding,) = notes(measured)
+    assert finding.detail == "the network cut n3 off from n1 and n2, from 14:02:00 to 14:02:40 UTC"
+    assert "mostly CLUSTERDOWN" in finding.evidence[-1].text
+
+
+def test_a_member_that_did_not_run_is_no_partition():
+    assert named(notes(with_n3_stopped(PAST, "clean"))) == [("member down", "n3")]
+    assert named(notes(with_n3_stopped(PAST, "killed"))) == [("crash", "n3")]
+    paused = without_n3(PAST)
+    paused.nodes["n3"] = history(PAST, pauses=timing(1, 1_900)).nodes["n3"]
+    assert named(notes(paused)) == [("stalled process", "n3")]
+
+
+def test_a_restart_is_a_finding_only_if_clients_got_errors():
+    short = range(120, 130)
+    assert notes(with_n3_stopped(short, "clean")) == []
+    assert named(notes(with_n3_stopped(short, "clean", **REFUSED))) == [("member down", "n3")]
+
+
+@pytest.mark.parametrize("condition", NodeCondition)
+def test_each_condition_of_a_node_is_found_afterwards(condition):
+    found = notes(history(PAST, conditions={condition.value: 2_000}, **REFUSED))
+    assert found[0].rule in ("full disk", "failed check")
+
+
+def test_a_client_that_only_waits_is_not_expensive():
+    waiting = ClientFigures(WEB.client, {"eval": 4}, took_ms=1_900, work_ms=1)
+    working = ClientFigures(CRON, {"eval": 4}, took_ms=1_900, work_ms=1_800)
+    assert named(notes(history(clients=(waiting, working)))) == [("expensive client", "cron")]
+
+
+def test_what_no_rule_explains_comes_with_what_changed_most():
+    (finding,) = notes(history(PAST, latency={70: 100}, **with_cron({"hgetall": 300})))
+    assert finding.detail.startswith("latency rose on n3, and no rule explains that")
+    assert finding.evidence[1].text == "on n3, cron's hgetall commands a second went from 0 to 150"
+    found = notes(history(conditions={"repair age": 2_000}, **REFUSED))
+    assert named(found) == [("client errors", "cron"), ("unexplained", "n3")]
+
+
+def test_the_time_before_a_node_existed_is_no_gap():
+    measured = history(victims=NODES, starts=(Start(BEGIN_MS, 1, "first"),))
+    assert list(unseen(measured, BEGIN_MS - 300_000, END_MS)) == []

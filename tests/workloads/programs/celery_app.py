@@ -1,5 +1,8 @@
 """Celery. One job in a hundred is delayed, and waits in the hash that all workers share."""
 
+import os
+import time
+
 import work
 from celery import Celery
 
@@ -9,3 +12,5 @@ note = app.task(work.note, name="note")
 if __name__ == "__main__":
     for number in range(work.JOBS):
         note.apply_async((number,), countdown=None if number % 100 else 8)
+        if "PAUSE_MS" in os.environ:
+            time.sleep(int(os.environ["PAUSE_MS"]) / 1_000)

@@ -1,0 +1,97 @@
+"""The rules about figures that only grow."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from itertools import pairwise
+
+from kvctl.facts.diagnosis.timeline import Episode, Hit, Incident, Timeline
+from kvctl.facts.diagnosis.wording import client_name, client_text, listed
+from kvctl.facts.evidence import Evidence
+from kvnode.protocol.activity import ClientLabel
+from kvnode.protocol.measurements import OTHER_CLIENTS, NodeSample
+
+RISES_MIN = 5
+SETBACK_SHARE = 0.25
+"""A figure that loses so much of what it has gained has stopped growing."""
+LEAKED_MIN = 100
+IDLE_REQUESTS_PER_S = 1
+"""Added connections that send more than this each are in use."""
+HANDSHAKE_REQUESTS = 10
+
+
+def _rises(
+    timeline: Timeline, hits: Iterable[Hit], figure: Callable[[NodeSample], int], least: int
+) -> Iterator[Episode]:
+    """The times in which a figure grew by `least`, in many steps. Each hit is a new maximum."""
+    runs: list[list[Hit]] = []
+    for hit in hits:
+        value = figure(hit.sample)
+        if not runs:
+            runs.append([hit])
+            continue
+        low = figure(runs[-1][0].sample)
+        high = figure(runs[-1][-1].sample)
+        if value > high:
+            runs[-1].append(hit)
+        elif high - value >= SETBACK_SHARE * (high - low):
+            runs.append([hit])
+    for run in runs:
+        if len(run) <= RISES_MIN:
+            continue
+        for episode in timeline.episodes(run):
+            steps = [after - before for before, after in pairwise(map(figure, episode.samples))]
+            if len(steps) >= RISES_MIN and sum(steps) >= max(least, 2 * max(steps)):
+                yield episode
+
+
+def connection_leaks(timeline: Timeline) -> Iterator[Incident]:
+    """Connections that are opened again and again, and are neither used nor closed."""
+    found: list[Episode] = []
+    for node, samples in timeline.samples.items():
+        hits = (Hit(node, sample) for sample in samples)
+        rises = _rises(timeline, hits, lambda sample: sample.connections, LEAKED_MIN)
+        found += filter(_stay_idle, rises)
+    for episode in timeline.merged(found):
+        yield _leak(timeline, episode)
+
+
+def _stay_idle(episode: Episode) -> bool:
+    first, *_, before, last = episode.samples
+    requests = last.requests - HANDSHAKE_REQUESTS * (last.connections - before.connections)
+    label = _opener(episode)
+    if label is None:
+        requests -= round(first.requests / first.seconds * last.seconds)
+    else:
+        requests -= sum(each.requests for each in last.clients if each.client != label)
+    return requests < IDLE_REQUESTS_PER_S * last.seconds * (last.connections - first.connections)
+
+
+def _opener(episode: Episode) -> ClientLabel | None:
+    """The client whose connections grew most, if they are a good part of a leak."""
+    first: dict[tuple[str, ClientLabel], int] = {}
+    grown: Counter[ClientLabel] = Counter()
+    for node, sample in episode.hits:
+        for each in sample.clients:
+            if each.connections and each.client != OTHER_CLIENTS:
+                began = first.setdefault((node, each.client), each.connections)
+                grown[each.client] = max(grown[each.client], each.connections - began)
+    return next((label for label, count in grown.most_common(1) if count >= LEAKED_MIN / 2), None)
+
+
+def _leak(timeline: Timeline, episode: Episode) -> Incident:
+    label = _opener(episode)
+    counts = [sample.connections for sample in episode.samples]
+    text = f"those of a node rose from {min(counts):,} to {max(counts):,}, and were hardly used"
+    plot = timeline.plot(episode, lambda sample: sample.connections)
+    return Incident(
+        episode=episode,
+        subjects=() if label is None else (client_name(label),),
+        sentence=f"{'some client' if label is None else client_text(label)} "
+        f"{episode.tense('keeps', 'kept')} opening connections to {listed(episode.nodes)}",
+        evidence=(Evidence(text, "connections", "", plot),),
+        effect="at its limit a node refuses new connections",
+        next="make it close its connections, or share one pool; CLIENT LIST shows them",
+        harmless=True,
+    )
