@@ -243,3 +243,20 @@ groups:
         annotations:
           summary: "The last backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
           runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodebackupold"
+
+      - alert: KvnodeCacheFull
+        expr: max by (job, db) (avg_over_time(kvnode_cache_db_full[10m])) > 0.2
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Cache database {{ $labels.db }} of {{ $labels.job }} is over its budget, and refuses writes"
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodecachefull"
+
+      - alert: KvnodeRestartLoop
+        expr: last_over_time(kvnode_starts_total[30m]) - min_over_time(kvnode_starts_total[30m]) >= 3
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has restarted {{ $value }} times in half an hour"
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnoderestartloop"

@@ -48,6 +48,8 @@ HEALTHY = {
     'kvnode_refused_logins_total{cause="key"}': "0+1",
     EXPIRY: f"{22 * DAY}+0",
     "kvnode_key_reload_failed": "0+0",
+    'kvnode_cache_db_full{db="15"}': "0x124 1 0+0",
+    "kvnode_starts_total": "9x110 1 2 3+0",  # a new disk, and two restarts
     "kvnode_oversized_writes_total": "4+0",
     "kvnode_last_backup_timestamp_seconds": f"{-DAY // 2}+0",
 }
@@ -78,6 +80,8 @@ ILL = [
     ("KvnodeCertificateEnding KvnodeCertificateEnded", EXPIRY, "0+0"),
     ("KvnodeWritesTooLarge", "kvnode_oversized_writes_total", "0+1"),
     ("KvnodeBackupOld", "kvnode_last_backup_timestamp_seconds", f"{-2 * DAY}+0"),
+    ("KvnodeCacheFull", 'kvnode_cache_db_full{db="15"}', "0 1 " * MINUTES + "1+0"),
+    ("KvnodeRestartLoop", "kvnode_starts_total", "1x120 stale 2 stale 4 stale _"),
     ("KvnodeReloadFailed", "kvnode_key_reload_failed", "1+0"),
 ]
 """The alerts that fire if one of two nodes has these values in a series."""

@@ -55,6 +55,7 @@ def test_from_the_pages_alone_prometheus_scrapes_and_alerts(site: Site) -> None:
     wrong = "redis-cli -h kv2 -p 8001 --tls --cacert keys/doors.crt auth shop guess"
     assert op.sh(wrong).startswith("WRONGPASS")
     op.sh(f"python -c '{TRAFFIC}'")
+    op.sh("kvctl cache set 15 64MB --yes")
 
     panels = [
         target["expr"].replace("$job", "kvnode").replace("$__rate_interval", "5m")
