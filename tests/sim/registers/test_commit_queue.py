@@ -360,3 +360,17 @@ def test_a_reader_aborts_a_large_transaction_only_if_it_stands_still(monkeypatch
     world.run_until(lambda: read and (dies or replies))
     assert world.node("n2").local.counters["intents_settled"]
     assert read == [None if dies else b"v"]
+
+
+def test_the_work_of_a_leader_is_charged_where_the_client_asked(monkeypatch):
+    world, workers = forwarding(kinds=["script"] * 4)
+    leader, records = world.node("n1").local.activity, []
+    evaluated = leader.evaluated
+    monkeypatch.setattr(
+        leader, "evaluated", lambda batch, *_: evaluated(batch, [10**6] * len(batch), 0)
+    )
+    world.node("n2").local.activity.instruments.on_request = records.append
+    world.run(200)
+    workers.finish()
+    assert any(record.work_us > 10**6 for record in records)
+    assert not leader.forwarded_work
