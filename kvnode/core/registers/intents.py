@@ -37,6 +37,7 @@ from kvnode.core.registers.staged import decision, released
 from kvnode.protocol.redis.kinds import HEAD_KINDS
 from kvnode.protocol.requests import Put
 from kvnode.protocol.transactions import (
+    COMMIT,
     DECIDE,
     DONE,
     ENDINGS,
