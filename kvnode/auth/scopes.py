@@ -17,6 +17,7 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.protocol import requests as m
 from kvnode.protocol.notifications import WatchKeys
+from kvnode.protocol.queues import AskQueues
 from kvnode.protocol.requests import WITH_OTHERS, ReportDeletion
 from kvnode.protocol.transactions import Transact
 
@@ -26,7 +27,7 @@ PREFIX_PUNCTUATION = {"tables": "_.-", "channels": "_.-:/@{}"}
 """None of these has a meaning in a pattern, so a pattern that begins with a prefix stays within it."""
 CLIENT_FUNCTIONS = frozenset(
     b"kv:version kv:read kv:write kv:part kv:append DEL EXISTS RENAME RENAMENX "
-    b"kv:window kv:change PERSIST PEXPIRE PEXPIREAT".split()
+    b"kv:window kv:change kv:queue PERSIST PEXPIRE PEXPIREAT".split()
 )
 """Those that kvctl and the Python client use. Scripts and the steps of locks can reach further keys."""
 
@@ -98,6 +99,7 @@ MESSAGE_RULES: dict[type, Callable[[Scope, Any], bool]] = {
     m.Explain: _in_database,
     ReportDeletion: _in_database,
     WatchKeys: _in_database,
+    AskQueues: _in_database,
     m.Put: _plain_put,
     Transact: _plain_transaction,
 }

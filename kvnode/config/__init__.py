@@ -28,6 +28,7 @@ socket.
     faults.py       faults that someone orders inside a node
     tomlfile.py     the reader of every TOML file, of nodes and of kvctl
     activity.py     sampling of hot keys, slow requests and clients
+    queues.py       sampling of lists and streams
     history.py      measurements of the process, its links and its clients; their history
     textfile.py     the encoding of a text file, by its first bytes
 
@@ -47,6 +48,7 @@ from kvnode.config.healing import *
 from kvnode.config.history import *
 from kvnode.config.liveness import *
 from kvnode.config.notifications import *
+from kvnode.config.queues import *
 from kvnode.config.registers import *
 from kvnode.config.requests import *
 from kvnode.config.scripts import *

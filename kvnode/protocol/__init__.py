@@ -28,6 +28,7 @@ names.py         what a node or cluster may be called
 redis/           the table of Redis commands, and how hashes, lists and sets are packed
 dynamodb/        DynamoDB's values, and how tables and items are stored
 activity.py      hot keys, slow requests and clients
+queues.py        the traffic and backlog of lists and streams
 measurements.py  the samples and starts of a node's history
 history.py       the messages that fetch a history, and the probes that time links
 shares.py        how many partitions each member should own, by its weight

@@ -21,6 +21,7 @@ from kvnode.protocol.backup.snapshots import SnapshotReply, SnapshotRequest
 from kvnode.protocol.faults import FaultList, HealFault, ListFaults, SetFault
 from kvnode.protocol.history import AskHistory, HistoryRows
 from kvnode.protocol.notifications import KeysChanged, WatchKeys
+from kvnode.protocol.queues import AskQueues, QueueReport
 from kvnode.protocol.redis.databases import Database
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.ring import Member, Ring
@@ -488,6 +489,8 @@ class Welcome(Wire, frozen=True, tag=20):
     """Whether it knows `AskHistory`."""
     sibling_puts: bool = False
     """Whether all members know `Put.others`."""
+    queues: bool = False
+    """Whether it knows `AskQueues`."""
 
 
 class Answer(Struct, frozen=True, array_like=True, gc=False):
@@ -748,6 +751,7 @@ ClientRequest: TypeAlias = (
     | Events
     | AskHotKeys
     | AskActivity
+    | AskQueues
     | AskHistory
     | DeliverHints
     | ReportDeletion
@@ -784,6 +788,7 @@ ClientReply: TypeAlias = (
     | ClusterReport
     | EventList
     | ActivityReport
+    | QueueReport
     | HistoryRows
     | Done
     | FaultList

@@ -39,7 +39,7 @@ URGENT = 1
 """The rank of a write that goes before all others."""
 SWAP = b"kv:swap"
 """Writes what scripts have made of one key, if that still holds what they were given."""
-CLIENT_READS = frozenset((b"GET", b"kv:version", b"kv:read", b"kv:part", b"kv:window"))
+CLIENT_READS = frozenset((b"GET", b"kv:version", b"kv:read", b"kv:part", b"kv:window", b"kv:queue"))
 """The functions by which native clients read."""
 
 KEYS_IN_USE = "other clients kept using the keys of this transaction"

@@ -28,6 +28,7 @@ from kvnode.fronts.redis.commands import PARENTS, SPECS
 from kvnode.fronts.redis.scopes import RULES
 from kvnode.protocol import messages as m
 from kvnode.protocol.notifications import Publication, WatchKeys
+from kvnode.protocol.queues import AskQueues
 from kvnode.protocol.redis.databases import STORED, TABLES, stored_key
 from kvnode.protocol.reports import Setting
 from kvnode.protocol.requests import ReportDeletion
@@ -119,6 +120,7 @@ def test_every_message_needs_a_database_of_the_scope_or_is_denied():
         m.Scan(1, b"", b"", 1, 1, 9),
         m.Explain(1, b"k", 9),
         WatchKeys(1, b"", True, 0, 9),
+        AskQueues(1, 0),
     )
     samples = put, transaction, ReportDeletion(1, 1, b"k", 1), *reads
     assert MESSAGE_RULES.keys() == {m.Hello, *map(type, samples)}

@@ -10,6 +10,7 @@ comes back decided by consensus.
     replies.py     the replies of a transaction, and when it fails as a whole
     evaluation.py  scripts: jobs for the Lua process, and the write of what one has made
     unpacked.py    collections that stay unpacked between commands
+    flows.py       how many elements a write adds to a list or stream, and removes
     paged/         collections that are larger than a pair
     integers.py    numbers in arguments
     packing.py     replies on the wire between nodes

@@ -23,6 +23,7 @@ from kvnode.core.functions.content import (
     Problem,
     table,
 )
+from kvnode.core.functions.flows import QueueFlow
 from kvnode.protocol.limits import meta_problem
 from kvnode.protocol.notifications import Publication, Topic
 from kvnode.protocol.redis.kinds import HEAD_KINDS
@@ -97,6 +98,8 @@ class ScriptResult(Struct, array_like=True, gc=False):
     """The unsupported commands that scripts have called, each with the place of its transaction."""
     work_us: tuple[int, ...] = ()
     """The processor time of each transaction in the Lua process."""
+    flows: tuple[QueueFlow, ...] = ()
+    """What the changes do to lists and streams."""
 
 
 _encode = msgspec.msgpack.Encoder().encode

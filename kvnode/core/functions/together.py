@@ -30,6 +30,7 @@ UNREADABLE = Problem("ERR this node cannot read that transaction", aborts=True)
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(tuple[bytes, tuple[bytes, ...]])
+unpack_step = _decoder.decode
 
 
 def pack_step(name: bytes, args: Sequence[bytes]) -> bytes:

@@ -22,6 +22,7 @@ from kvnode.protocol.notifications import (
     Topic,
     TopicKind,
 )
+from kvnode.protocol.queues import AskQueues, WaitingClients
 from kvnode.protocol.types import Address, Millis
 
 
@@ -55,6 +56,15 @@ class PopWaiters:
     def count(self) -> int:
         """How many clients wait."""
         return len(self._waiters)
+
+    def on_ask_queues(self, client: Address, ask: AskQueues) -> None:
+        """Report who waits here, with the traffic of lists and streams."""
+        waiting = (
+            WaitingClients(key, value_type, len(queue))
+            for key, queues in self._queues.items()
+            for value_type, queue in queues.items()
+        )
+        self._local.outbox.send(client, self._local.queues.report(ask, waiting))
 
     def on_await_keys(self, client: Address, request: AwaitKeys) -> None:
         """A blocking pop begins, or has found nothing."""

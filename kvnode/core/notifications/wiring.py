@@ -20,6 +20,7 @@ from kvnode.core.state.dispatch import Handled, from_client, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
 from kvnode.protocol import notifications as n
+from kvnode.protocol.queues import AskQueues
 from kvnode.protocol.types import Address, Millis, NodeId
 
 
@@ -50,6 +51,7 @@ class Notifications:
             from_client(n.CountSubscribers, counter.on_count_subscribers),
             from_client(n.AwaitKeys, self._waiters.on_await_keys),
             from_client(n.EndWait, self._waiters.on_end_wait),
+            from_client(AskQueues, self._waiters.on_ask_queues),
             from_client(n.Disconnected, self._on_disconnected),
         )
 

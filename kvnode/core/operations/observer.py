@@ -114,6 +114,7 @@ class Observer:
             hedges=local.protocol >= HEDGING_PROTOCOL,
             history=True,
             sibling_puts=local.protocol >= SIBLING_PUTS_PROTOCOL,
+            queues=True,
         )
         local.outbox.send(client, welcome)
 

@@ -12,7 +12,7 @@ from msgspec import MsgspecError, Struct
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.registers.effect import Replies
+from kvnode.core.registers.effect import ListReplies, Replies
 from kvnode.core.registers.outcomes import (
     NO_VERSION,
     OWN_VERSION,
@@ -211,11 +211,16 @@ class Round(Struct, gc=False):
         local.counters["strong_riders"] += len(self.riders)
 
     def written(self, local: Local) -> Written:
-        """The answer to a write that was made."""
+        """The answer to a write that was made. What it did to a list is counted now."""
         ask = self.ask
         assert isinstance(ask, Put)
         # If it was written over, or changed nothing, there is no version of it.
         own = self.proposed[0] if self.outcome is OWN_VERSION else None
+        reply = b""
+        if self.reply:
+            reply = self.reply[0]
+            if type(self.reply) is ListReplies:
+                local.queues.committed(self.reply.flows)
         return Written(
             ask.rid,
             local.routes.epoch,
@@ -225,7 +230,7 @@ class Round(Struct, gc=False):
             own.time if own else ask.number,
             {},
             None if self.answers is None else self.story(local),
-            self.reply[0] if self.reply else b"",
+            reply,
             True,
         )
 

@@ -31,6 +31,7 @@ events.py      what happened, for people
 witnesses.py   what would stop this node is believed once a second member says it
 activity.py    samples of the clients' requests, and the slow log
 metering.py    the record of one request, and its work
+queues.py      the elements that enter and leave lists and streams
 instruments.py the measurements that only a real process can take
 ports.py       what one mechanism needs of another, as protocols
 """

@@ -32,6 +32,7 @@ from kvnode.core.state.pagedkeys import PagedKeys
 from kvnode.core.state.peers import Peers
 from kvnode.core.state.promises import Promises
 from kvnode.core.state.questions import RANDOM_BITS, Questions
+from kvnode.core.state.queues import QueueMeter
 from kvnode.core.state.routes import Routes
 from kvnode.core.state.standing import Standing
 from kvnode.core.state.unsupported import UnsupportedCommands
@@ -85,6 +86,7 @@ class Local:
         "promises",
         "protocol",
         "questions",
+        "queues",
         "requests",
         "rng",
         "routes",
@@ -145,6 +147,7 @@ class Local:
         self.events = EventLog(me)
         self.counters: Counter[str] = Counters()
         self.activity = Activity(self, functions.reads, settings.slow_request_ms)
+        self.queues = QueueMeter(self)
         self.unsupported = UnsupportedCommands(
             lambda: self.wall,
             lambda client, rid: self.activity.directory.identify(client, rid)[0],

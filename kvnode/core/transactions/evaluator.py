@@ -19,6 +19,7 @@ from kvnode import config
 from kvnode.core.functions import Content
 from kvnode.core.functions.content import Changes, Problem, refused_read
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
+from kvnode.core.functions.flows import QueueFlow
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.paged import paging
 from kvnode.core.functions.paged.reader import READS_TOO_MUCH
@@ -72,7 +73,8 @@ class Batch(Struct, eq=False, gc=False):
     pages_read: int = 0
     unused_keys: tuple[bytes, ...] = ()
     publishing_steps: frozenset[int] = frozenset()
-    """These three are of its last run. Steps are counted through all transactions."""
+    flows: tuple[QueueFlow, ...] = ()
+    """These four are of its last run. Steps are counted through all transactions."""
 
 
 def failure_of(problem: Problem) -> Failed:
@@ -82,6 +84,7 @@ def failure_of(problem: Problem) -> Failed:
 
 def refusal_of(batch: Batch, problem: Problem) -> Evaluated:
     """The outcome of a batch that cannot be carried out. Several transactions are then tried in halves."""
+    batch.flows = ()
     if len(batch.requests) > 1:
         return failure_of(problem)
     return (pack_reply(problem),), {}, 0
@@ -137,6 +140,7 @@ class Evaluator:
         changes = result.changes
         batch.pages_read = result.pages_read
         batch.unused_keys = result.unused_keys
+        batch.flows = result.flows
         for key in changes:
             if key not in contents and key < TABLES_HEADER:
                 return NO_LUA

@@ -222,6 +222,8 @@ class CommitQueue:
         if self._publisher.staged:
             self._publisher.settle(commit.planner.batch, committed=is_committed(result))
         if type(result) is tuple:
+            if flows := commit.planner.batch.flows:
+                self.local.queues.committed(flows)
             for place, each in enumerate(members):
                 each.answer(result[place])  # type: ignore[arg-type]
             return

@@ -24,6 +24,7 @@ from kvnode.fronts.redis.functions.groups.delivery import COUNT_NEW, NEW, READ_O
 from kvnode.fronts.redis.functions.streams import READ_AFTER
 from kvnode.fronts.redis.table import XREAD_OPTIONS, code_in
 from kvnode.protocol.notifications import POP_FIRST, READ_KEYS, AwaitKeys, EndWait
+from kvnode.protocol.queues import GROUP_WAITER, STREAM_WAITER
 
 BAD_TIMEOUT = Problem("ERR timeout is not an integer or out of range")
 ONLY_FOR_GROUPS = Problem(
@@ -133,7 +134,7 @@ class BlockingRead:
         self._db = db
         self._listener = listener
         # Only the first waiter of a type is woken, so each reader has a type of its own.
-        value_type = b"stream %d" % connection
+        value_type = STREAM_WAITER + b"%d" % connection
         self._wait = AwaitKeys(awaited_keys(read.keys, db), value_type, read.timeout_ms or 0)
 
     def request(self) -> Request:
@@ -206,7 +207,7 @@ class BlockingGroupRead:
         self._db = db
         self._listener = listener
         # The waiters of one group share a queue, and take their turns.
-        value_type = b"group " + read.group
+        value_type = GROUP_WAITER + read.group
         self._wait = AwaitKeys(awaited_keys(read.keys, db), value_type, read.timeout_ms or 0)
         self._waited = False
         self._held_up = 0

@@ -194,8 +194,11 @@ class Interpreter:
         work_us = []
         began_ns = self._cpu_ns()
         for steps in job.transactions:
+            pushes = len(shared.paging.pushes)
             replies, changes = self._transaction(enumerate(steps, first), held, job, begins)
             packed.append(pack_reply(replies))
+            if not changes:
+                del shared.paging.pushes[pushes:]
             if self._messages and type(replies) is Problem:
                 self._messages = tuple(each for each in self._messages if each[0] < first)
             first += len(steps)

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.functions.content import (
     EXCEEDS,
+    GONE,
     NEEDS_PAGES,
     Changes,
     Content,
@@ -30,6 +31,7 @@ from kvnode.core.functions.content import (
     too_large,
 )
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult, Step
+from kvnode.core.functions.flows import PUSHES, QUEUE_KINDS, QueueFlow, flow_between, push_size
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.paged.balance import Balancer
 from kvnode.core.functions.paged.entries import Paged, empty_trees, opened, paged_in
@@ -94,6 +96,9 @@ class Paging:
         self._created: dict[tuple[int, bytes], int] = {}
         """Database and name -> the bytes of a large collection that is only in memory so far."""
         self._created_bytes = 0
+        self._opened: Changes = {}
+        self.pushes: list[tuple[bytes, int]] = []
+        """The stored key and the size of each push. Those of a transaction that fails are removed."""
 
     @cached_property
     def _reader(self) -> PageReader:
@@ -110,6 +115,7 @@ class Paging:
                         content.kind ^ HEAD, head, self._reader, self._job.pair_bytes_max
                     )
                     held[key] = content._replace(value=paged, kind=paged.kind)
+                    self._opened[key] = held[key]
                     self._used = True
         return held
 
@@ -144,7 +150,13 @@ class Paging:
             return None, {}
         for key, content in changes.items():
             changes[key] = self.fit(*split_key(key), self._job.contents[key], as_stored(content))
+        if changes and step.function in PUSHES:
+            self.note_push((step.key, *step.more)[-1], step.function, step.args)
         return DAMAGED if reply is NEEDS_PAGES else reply, changes
+
+    def note_push(self, key: bytes, name: bytes, args: Sequence[bytes]) -> None:
+        """One of `PUSHES` has added to the list under this stored key."""
+        self.pushes.append((key, push_size(name, args)))
 
     def transaction(self, steps: Sequence[Step], held: Changes) -> Changes:
         """Carry out steps without scripts, and return their changes. Raises `Refused` if they fail.
@@ -168,6 +180,9 @@ class Paging:
                     changes[key] = self._fit_stored(key, content)
                 elif content.cas:
                     changes[key] = content._replace(cas=-1)  # which no client can name
+            if step[1] in PUSHES and changes:
+                first, name, args, more = step
+                self.note_push(more[-1] if more else first, name, args)
             self.replies.count_writes(changes, written)
             self.replies.add(DAMAGED if reply is NEEDS_PAGES else reply)
             own |= changes
@@ -270,6 +285,7 @@ class Paging:
         """The result of the job, with heads and pages in place of its large collections."""
         result = ScriptResult(self._job.rid, replies, changes, self.oversized)
         result.exceeded = self._exceeded
+        result.flows = self._flows(changes)
         if not self._used:
             return result
         result.changes = {}
@@ -285,6 +301,18 @@ class Paging:
         result.missing_pages = self._reader.missing
         result.exceeded |= self._reader.exceeded
         return result
+
+    def _flows(self, changes: Changes) -> tuple[QueueFlow, ...]:
+        pushed: dict[bytes, int] = {}
+        for key, count in self.pushes:
+            pushed[key] = pushed.get(key, 0) + count
+        contents = self._job.contents | self._opened if self._opened else self._job.contents
+        flows = []
+        for key, after in changes.items():
+            before = contents.get(key, GONE)
+            if after.kind in QUEUE_KINDS or before.kind in QUEUE_KINDS or key in pushed:
+                flows.append(flow_between(key, before, after, pushed.get(key, 0)))
+        return tuple(flows)
 
     def _store(self, changes: Changes) -> Changes:
         stored = dict(changes)
@@ -361,9 +389,11 @@ def evaluate(
     paging = Paging(functions, job, find, on_work)
     held, changed, packed = paging.open(), Changes(), []
     for steps in job.transactions:
+        pushes = len(paging.pushes)
         try:
             written = paging.transaction(steps, held)
         except Refused as refused:
+            del paging.pushes[pushes:]
             packed.append(pack_reply(paging.abort(refused)))
             continue
         packed.append(pack_reply(paging.replies.take()))

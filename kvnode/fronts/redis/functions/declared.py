@@ -26,8 +26,9 @@ from kvnode.fronts.redis.functions import (
     strings,
     zsets,
 )
-from kvnode.fronts.redis.functions.groups import delivery, pending, xgroup, xinfo
+from kvnode.fronts.redis.functions.groups import backlog, delivery, pending, xgroup, xinfo
 from kvnode.fronts.redis.table import SPECS, Handler, code_in
+from kvnode.protocol.queues import READ_QUEUE
 from kvnode.protocol.redis.kinds import LIST, SET, ZSET
 from kvnode.protocol.types import HASH
 
@@ -57,6 +58,7 @@ _PAGED |= table((b"kv:size", keys.size, 0, 0), (streams.READ_AFTER, streams.read
 _PAGED |= table(
     (delivery.READ_ONE, delivery.read_one, delivery.ARGUMENTS, delivery.ARGUMENTS),
     (delivery.COUNT_NEW, delivery.count_new, 2, 2),
+    (READ_QUEUE, backlog.read_queue, 0, 0),
 )
 _SEVERAL[delivery.READ_SEVERAL] = delivery.read_several
 _SEVERAL |= {b"COPY": moves.copy, b"MSETNX": moves.msetnx, b"LCS": lcs.lcs_under_locks}

@@ -13,6 +13,7 @@ from kvnode import config
 from kvnode.core.functions import TOO_LARGE, Content, Problem, Reply
 from kvnode.core.functions.content import GONE, NEEDS_PAGES, Refused, too_large
 from kvnode.core.functions.evaluation import ScriptJob
+from kvnode.core.functions.flows import PUSHES
 from kvnode.core.functions.paged.paging import Paging
 from kvnode.core.functions.paged.reader import DAMAGED, PagesMissing
 from kvnode.core.functions.unpacked import as_stored
@@ -130,7 +131,10 @@ class ScriptKeys:
             self._shared.calls_ahead += 1
             return function(GONE, args, self._wall).reply
         if outcome.content is not None:
-            return self._write({key: outcome.content}) or outcome.reply
+            problem = self._write({key: outcome.content})
+            if name in PUSHES and not problem:
+                self._paging.note_push(stored_key(self._db, key), name, args)
+            return problem or outcome.reply
         if outcome.reply is TOO_LARGE:  # a function does not know this node's limit
             return self._paging.too_large(key, too_large(self._shared.job.pair_bytes_max)).problem
         return DAMAGED if outcome.reply is NEEDS_PAGES else outcome.reply
@@ -198,7 +202,12 @@ class ScriptKeys:
             return fan.join(self._paging.run(fan.runs, dict.fromkeys(keys, GONE))[0])
         except Refused as refused:
             return refused.problem
-        return self._write(changes) or fan.join(replies)
+        if problem := self._write(changes):
+            return problem
+        for run in fan.runs:
+            if changes and run.function in PUSHES:
+                self._paging.note_push(stored_key(self._db, keys[-1]), run.function, run.args)
+        return fan.join(replies)
 
     def _write(self, changes: dict[bytes, Content]) -> Problem | None:
         limit = self._shared.job.pair_bytes_max

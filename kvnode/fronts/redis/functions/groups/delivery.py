@@ -50,14 +50,15 @@ NO_LAST_ID = Problem(
 )
 
 
-def _new_ranks(stream: Paged, group: ConsumerGroup) -> range:
+def new_ranks(stream: Paged, group: ConsumerGroup) -> range:
+    """The ranks of the entries that a group has yet to get."""
     return range(rank_of(stream, int.from_bytes(group.last_id) + 1), len(stream.trees[0]))
 
 
 def count_new(content: Content, args: Args, now: int) -> Outcome:
     """`kv:xnew`: how many entries a group has yet to get."""
     view, group = group_in(content, args, MISSING)
-    return Outcome(len(_new_ranks(view.stream, group)))
+    return Outcome(len(new_ranks(view.stream, group)))
 
 
 def read_one(content: Content, args: Args, now: int, streams: int = 1) -> Outcome:
@@ -67,7 +68,7 @@ def read_one(content: Content, args: Args, now: int, streams: int = 1) -> Outcom
     count = max(integer(count_text), 0) or None
     if after != NEW:
         return outcome_of(_read_again(view, consumer, after, count, now), view, content)
-    entries = _first_entries(view.stream, _new_ranks(view.stream, group)[:count], streams)
+    entries = _first_entries(view.stream, new_ranks(view.stream, group)[:count], streams)
     note_consumer(view, consumer, now, active=bool(entries) and not no_ack)
     if not entries:
         return outcome_of(None, view, content)
