@@ -190,9 +190,9 @@ class ElementTable(KeyTable):
             super().action_end(which)
             self._find_more_at_end()
 
-    def _move(self, index: int) -> None:
+    def move_cursor(self, index: int) -> None:
         """Read on when the cursor comes near an end of the rows."""
-        super()._move(index)
+        super().move_cursor(index)
         window, seen = self.window, self._listed.get(self.cursor_key)
         if self._search is not None:
             self._find_more_at_end()

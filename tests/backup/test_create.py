@@ -126,7 +126,9 @@ def test_no_transfer_is_half_in_it_however_far_apart_the_nodes_are_asked(seed: i
 
 
 @pytest.mark.parametrize("committed", [False, True])
-def test_the_transaction_of_a_dead_node_is_in_it_if_it_was_committed(committed: bool) -> None:
+def test_the_transaction_of_a_dead_node_is_in_it_if_it_was_committed(
+    committed: bool, locks_only
+) -> None:
     world = world_of(3)
     ask(world, "n1", "MSET a old b old")
     world.run(100)

@@ -75,14 +75,11 @@ def test_a_pipeline_may_load_a_script_and_use_it(ask) -> None:
 def test_the_scripts_that_were_not_used_for_longest_are_forgotten(monkeypatch) -> None:
     monkeypatch.setattr(config, "SCRIPTS_KEPT", 2)
     cache, shas = ScriptCache(), [sha_of(b"return %d" % n) for n in range(3)]
-    for name, *args in (
-        ("script|load", b"return 0"),
-        ("script|load", b"return 1"),
-        ("evalsha", shas[0], b"0"),
-        ("script|load", b"return 2"),
-    ):
-        cache.request(name, args)
-    assert cache.request("script|exists", shas).reply == (1, 0, 1)
+    cache.load([b"return 0"])
+    cache.load([b"return 1"])
+    cache.by_sha([shas[0], b"0"])
+    cache.load([b"return 2"])
+    assert cache.exists(shas).reply == (1, 0, 1)
 
 
 def test_a_script_in_a_transaction_sees_the_commands_before_it(ask) -> None:

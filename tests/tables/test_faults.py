@@ -204,7 +204,7 @@ def test_no_read_shows_a_value_that_one_owner_alone_has_accepted(lag_ms):
     assert table.get(strong=False, pk="a")["v"] == "later"
 
 
-def test_a_consistent_scan_shows_a_committed_transaction_whose_intents_are_left():
+def test_a_consistent_scan_shows_a_committed_transaction_whose_intents_are_left(locks_only):
     table = SimTable()
     world, names = table.world, ("a", "b")
     table.put(*({"pk": name, "n": 0} for name in names))

@@ -259,20 +259,20 @@ class KeyTable(Toned, ScrollView, can_focus=True):
 
     def action_move(self, by: int) -> None:
         """Move the cursor some rows down, or up."""
-        self._move(self._index + by)
+        self.move_cursor(self._index + by)
 
     def move_to(self, key: str) -> None:
         """Move the cursor to a row, if it is shown."""
         if key in self.keys:
-            self._move(self.keys.index(key))
+            self.move_cursor(self.keys.index(key))
 
     def action_page(self, by: int) -> None:
         """Move the cursor some pages down, or up."""
-        self._move(self._index + by * max(1, self.size.height - 2))
+        self.move_cursor(self._index + by * max(1, self.size.height - 2))
 
     def action_end(self, which: int) -> None:
         """Move the cursor to the first or the last row."""
-        self._move(0 if which < 0 else len(self._rows) - 1)
+        self.move_cursor(0 if which < 0 else len(self._rows) - 1)
 
     def action_open(self) -> None:
         """Open the row under the cursor."""
@@ -308,7 +308,7 @@ class KeyTable(Toned, ScrollView, can_focus=True):
         if not 0 <= index < len(self._rows):
             return
         again = index == self._index and event.chain > 1
-        self._move(index)
+        self.move_cursor(index)
         if again:
             self.action_open()
 
@@ -322,7 +322,7 @@ class KeyTable(Toned, ScrollView, can_focus=True):
                 return
             left += width + GAP if width else 0
 
-    def _move(self, index: int) -> None:
+    def move_cursor(self, index: int) -> None:
         index = min(max(index, 0), len(self._rows) - 1)
         if index == self._index:
             return

@@ -267,7 +267,9 @@ class BatchCommit:
         host, local = self._host, self._local
         local.counters["transactions_unfinished"] += 1
         writes, keys = IntentWrites(local, host.tasks.rids, intent), sorted(self._wanted(plan))
-        while isinstance(found := (yield from decide(writes)), Failed):
+        ms = config.STAGING_SILENT_MS  # a round whose messages are lost takes all its time
+        while isinstance(found := (yield from decide(writes, ms)), Failed):
+            ms = min(2 * ms, config.FRONT_TIMEOUT_MS)
             if local.now >= self._deadline or not plan.changes:
                 error = Error.INDETERMINATE if plan.changes else Error.UNAVAILABLE
                 host.finish(self, replace(found, error=error, maybe_applied=bool(plan.changes)))

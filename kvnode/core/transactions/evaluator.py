@@ -98,7 +98,7 @@ class Evaluator:
         self._rids = rids
         self._publisher = publisher
         self._clock = ScriptClock()
-        self._slices = SlicedEvaluations(local.outbox)
+        self.slices = SlicedEvaluations(local.outbox)
         self.copies = Copies(local, rids)
 
     def evaluate(
@@ -120,7 +120,7 @@ class Evaluator:
                     return NO_LUA  # its time is long past. In a batch the process refuses the late ones
             elif batch.sliced and not HEAD_KINDS.isdisjoint(map(_kind_of, contents.values())):
                 run = partial(paging.evaluate, local.functions, job, self.copies.own_page)
-                result = yield from self._slices.run(run)
+                result = yield from self.slices.run(run)
             else:
                 result = paging.evaluate(local.functions, job, self.copies.own_page)
             if type(result) is not ScriptResult or len(result.replies) != len(batch.requests):

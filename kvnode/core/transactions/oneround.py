@@ -60,9 +60,9 @@ class Decision(NamedTuple):
         return None if self.state == FORGOTTEN else self.state in (IS_COMMITTED, WAS_COMMITTED)
 
 
-def decide(writes: IntentWrites) -> Steps[Decision | Failed]:
+def decide(writes: IntentWrites, ms: int = 0) -> Steps[Decision | Failed]:
     """Have a round on the first key commit or abort the transaction, if none has."""
-    (answer,) = yield [writes.put(writes.intent.first, DECIDE)]
+    (answer,) = yield [writes.put(writes.intent.first, DECIDE, ms=ms)]
     match reply_of(answer):
         case Failed() as failure:
             return failure

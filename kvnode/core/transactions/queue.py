@@ -296,6 +296,7 @@ class CommitQueue:
         """What must hold between turns. Raises AssertionError."""
         assert not self.waiting or self._running or self._due, "a transaction waits for nothing"
         assert self._running or not self._claims, "keys are claimed by no batch"
+        self.evaluator.slices.check_invariants()
 
 
 def _join(pending: Pending, batches: list[NextBatch], batch_of: dict[bytes, NextBatch]) -> bool:

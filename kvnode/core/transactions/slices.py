@@ -63,3 +63,7 @@ class SlicedEvaluations:
         self._left -= work
         if self._left < 0:
             getcurrent().parent.switch()
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert not self._queue or self._outbox.ready, "no turn goes on with a long evaluation"

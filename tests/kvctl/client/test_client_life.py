@@ -36,6 +36,7 @@ CALLS: dict[str, Callable[[Any], Any]] = {
     "get_many": lambda kv: kv.get_many(["k", "l"]),
     "put_many": lambda kv: kv.put_many({"k": b"v", "l": b"w"}),
     "delete_many": lambda kv: kv.delete_many(["k", "l"]),
+    "elements": lambda kv: kv.elements("k"),
     "scan": lambda kv: kv.scan(),
     "watch": lambda kv: kv.watch("k", every=0.01),
     "typed": lambda kv: kv.typed(str).get("k"),

@@ -92,12 +92,13 @@ def test_no_lock_is_held_while_a_lua_process_starts(start_ms) -> None:
     lua = SimLua(world, takes=(start_ms * 10, start_ms * 10))
     clients = ScriptClients(world, Random(1), MOVES, clients=12, calls=24)
     world.run(start_ms - 100)
+    assert not any(world.disk(name).kept_registers for name in world.names)
     lua.takes = (1, 30)
 
     world.run_until(lambda: not clients.open)
 
     assert [reply for *_, reply in clients.history] == [0] * 24
-    assert counted(world, "transactions_aborted") == 0
+    assert counted(world, "intents_settled") == 0
 
 
 @pytest.mark.parametrize("start_s", [config.SCRIPT_WAIT_S + 1, 60])
