@@ -14,6 +14,7 @@ from . import (
     dynamodb,
     grow,
     hints,
+    jobqueue,
     lock,
     merkle,
     partition,
@@ -37,6 +38,7 @@ STORIES: dict[str, ModuleType] = {
     "transfer": transfer,
     "redis": redis,
     "lock": lock,
+    "queue": jobqueue,
     "dynamodb": dynamodb,
     "hints": hints,
     "merkle": merkle,
@@ -54,7 +56,17 @@ TOUR = [
     name
     for name in STORIES
     if name
-    not in ("lock", "dynamodb", "bitrot", "grow", "scale", "replace", "backup", "unattended")
+    not in (
+        "lock",
+        "queue",
+        "dynamodb",
+        "bitrot",
+        "grow",
+        "scale",
+        "replace",
+        "backup",
+        "unattended",
+    )
 ]
 """Those of failure, told together on five nodes. The others need redis-py or boto3, or change which nodes
 there are, or take their time."""

@@ -2,7 +2,7 @@
 
     python -m tools.console_pictures DIRECTORY        (make pictures)
 
-It takes about four minutes. Latencies are those of the machine, so run it on a quiet one.
+It takes about five minutes. Latencies are those of the machine, so run it on a quiet one.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ from kvnode.config import ACTIVITY_WINDOW_S
 from kvnode.protocol.ring import partition_of
 from tests.conftest import Kvctl
 from tests.harness.kvctl.pilot import screen_text
+from tools.console_queues import queue_traffic
 from tools.console_shop import Shop
 from tools.console_svg import Frame, cells_of, svg_of
 
@@ -36,6 +37,7 @@ KEYS, PARTITIONS = 100_000, 32
 KEY = "cart:1"
 ANIMATION_BYTES_MAX = 1_000_000
 PATIENCE_S = 120.0
+QUEUES_S = 70
 
 
 class Session:
@@ -225,6 +227,20 @@ async def take_data(kvctl: Kvctl, directory: Path, shop: Shop) -> None:
         await picture("largest", "b", "in all databases")
 
 
+async def take_queues(kvctl: Kvctl, directory: Path) -> None:
+    """Queues that have been in use for a minute."""
+    spec = local.load("local").spec
+    with queue_traffic(f"redis://{spec.doors(spec.nodes[0])['redis']}"):
+        await asyncio.sleep(QUEUES_S)
+        app = live_console(named_target("local"), readonly=False)
+        async with app.run_test(size=DATA_SIZE) as pilot:
+            session = Session(kvctl, app, pilot, directory)
+            await session.press("Q")
+            await session.until(lambda: "2 growing" in screen_text(app))
+            await session.press("down", "down")
+            session.save("queues")
+
+
 async def take_diagnosis(kvctl: Kvctl, directory: Path) -> None:
     """A disk is slow for a while. The console opens only afterwards."""
     kvctl("load", "--for", "25s")
@@ -256,6 +272,9 @@ def main(directory: Path) -> None:
         try:
             shop = Shop(kvctl.up(3, "-q", str(PARTITIONS), "--fronts", "-o", "json").json)
             asyncio.run(take_data(kvctl, directory, shop))
+            kvctl("down", "--wipe", "--yes")
+            kvctl.up(3, "-q", str(PARTITIONS), "--fronts")
+            asyncio.run(take_queues(kvctl, directory))
             kvctl("down", "--wipe", "--yes")
             kvctl.up(3, "-q", str(PARTITIONS))
             asyncio.run(take_diagnosis(kvctl, directory))

@@ -19,6 +19,7 @@ GROUPS = {
     "Inspect": {
         "status": "nodes.status", "check": "nodes.status", "diagnose": "nodes.status",
         "explain": "keys.values", "why": "keys.why", "activity": "programs.activity",
+        "queues": "programs.queues",
         "node": "nodes.node", "ring": "nodes.ring", "hints": "nodes.hints",
         "repair": "nodes.repair", "events": "nodes.events", "dashboard": "programs.dashboard",
         "serve": "programs.serve", "report": "programs.report",

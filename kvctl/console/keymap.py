@@ -52,6 +52,7 @@ SCREEN_TABS = (
     ScreenTab("9", "keys", "browse, search and edit the data"),
     ScreenTab("0", "plan", "add, remove or replace nodes, and watch the transfers"),
     ScreenTab("A", "activity", "hot keys, slow requests, clients, and the largest keys"),
+    ScreenTab("Q", "queues", "the lists and streams in use, and whether they drain"),
 )
 
 APP_KEYS = (

@@ -30,5 +30,6 @@ damage.py        damaged rows and tables
 tombstones.py    how many deleted keys nodes still keep
 repair.py        the progress of one `repair run`
 activity.py      the nodes' samples of traffic, added up
+queues.py        the lists and streams in use, and whether they drain
 differences.py   why two owners differ, and what ends it
 """

@@ -19,5 +19,6 @@ copying.py      writes copied values: their modes, siblings, parts and retries
 changes.py      replaces, deletes and renames a key, and undoes a change
 deletions.py    reports a deletion by prefix to the audit trail
 activity.py     asks for hot keys and slow requests; scans for large keys
+queues.py       asks for the lists and streams in use
 bench.py        the benchmark, `kvctl bench`
 """

@@ -13,6 +13,8 @@ repair.py     hints and anti-entropy
 merkle.py     one exchange, as two hash trees side by side
 shape.py      staged changes, plans, their progress, the ring
 activity.py   hot keys, slow requests and clients
+queues.py     lists and streams in use
+sparklines.py values as a row of bars
 damage.py     scrubs and bit rot
 faults.py     faults of all kinds
 """

@@ -282,6 +282,10 @@ def test_two_applications_are_kept_apart_on_a_real_node(kvctl, monkeypatch):
             tables.put_item(TableName="shop-items", Item=typed(pk="a"))
         for line in "status", "events", "activity", "tables", f"backup create {kvctl.home}/b":
             assert kvctl(*line.split(), KVCTL_KEY=key).code == 8, line
+        assert shop.rpush("orders", 1) and blog.rpush("posts", 1)
+        (own,) = kvctl("queues", "--json", KVCTL_KEY=key).json["items"]
+        assert (own["key"], own["groups"]) == ("posts", [])
+        assert kvctl("queues", "--db", "1", KVCTL_KEY=key).code == 8
         assert kvctl("auth", "scope", "blog", "--clear").code == 0
         assert kv.database(1).get("secret").value == b"shop"
 

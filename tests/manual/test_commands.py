@@ -35,6 +35,7 @@ RUN_BY_OTHER_TESTS = {
         "::test_a_marked_directory_does_not_vote_while_its_only_witness_is_down"
     ),
     "kvctl demo scale": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
+    "kvctl demo queue": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
     "kvctl demo unattended": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
     "kvctl demo lock": "tests/apps/test_contended.py::test_the_demo_of_the_lock_keeps_its_claims",
     "kvctl demo dynamodb": "tests/apps/test_dynamodb.py::test_the_demo_keeps_its_claims",

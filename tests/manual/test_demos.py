@@ -15,7 +15,7 @@ STORY_S = 840
 
 @pytest.mark.slow
 @pytest.mark.timeout(STORY_S + 60)
-@pytest.mark.parametrize("story", ["tour", "backup", "scale", "unattended"])
+@pytest.mark.parametrize("story", ["tour", "backup", "queue", "scale", "unattended"])
 def test_a_story_keeps_its_claims(story: str, kvctl: Kvctl) -> None:
     """The tour is what `make demo` tells."""
     command = [sys.executable, "-m", "kvctl", "demo", story]

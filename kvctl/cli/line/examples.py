@@ -33,6 +33,10 @@ EXAMPLES = {
         kvctl scan --match 'user:*:cart'
         kvctl scan --table orders
     """,
+    "queues": """
+        kvctl queues
+        kvctl queues celery -o json                 # one queue, with its history
+    """,
     "activity": """
         kvctl activity                              # a live screen
         kvctl activity -o json --limit 3

@@ -12,5 +12,6 @@ cluster can do.
     simulate.py      the same with random faults, in the simulator
     load.py          steady traffic, and a count of what was lost
     activity.py      hot keys, slow requests and clients
+    queues.py        lists and streams in use
     bench.py         how many requests a second, and how long they take
 """

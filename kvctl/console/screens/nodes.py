@@ -25,8 +25,9 @@ from kvctl.console.text.figures import count, rate, share, size, span, took
 from kvctl.console.widgets import table
 from kvctl.console.widgets.pane import Pane, Text
 from kvctl.console.widgets.table import Column, KeyTable
-from kvctl.console.widgets.tones import Cell, spark
+from kvctl.console.widgets.tones import Cell
 from kvctl.facts.tombstones import tombstones_text
+from kvctl.render.sparklines import spark
 
 SPARK = 8
 FRAME = 2

@@ -13,9 +13,10 @@ from textwrap import wrap
 from kvctl.console.model.troubles import end_text
 from kvctl.console.model.view import ClusterView, NodePoint, NodeRow, Point
 from kvctl.console.text.figures import age, count, rate, size, span, took
-from kvctl.console.widgets.tones import Cell, Line, spark
+from kvctl.console.widgets.tones import Cell, Line
 from kvctl.facts.tombstones import tombstones_text
 from kvctl.output import show, tally
+from kvctl.render.sparklines import spark
 from kvnode.protocol.caches import CacheView
 from kvnode.protocol.reports import NodeReport
 

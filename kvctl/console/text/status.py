@@ -16,9 +16,10 @@ from kvctl.console.model.replay import Position
 from kvctl.console.model.troubles import CRITICAL, DEGRADED, NOTE, Availability, availability_of
 from kvctl.console.model.view import ClusterView
 from kvctl.console.text.figures import age, clock, count, rate, took, trend
-from kvctl.console.widgets.tones import Cell, Line, spark
+from kvctl.console.widgets.tones import Cell, Line
 from kvctl.facts.health import DOWN, SUSPECT, UP
 from kvctl.output import tally
+from kvctl.render.sparklines import spark
 from kvnode.protocol.ring import Ring, majority
 
 STALE_MS = 2_500

@@ -98,6 +98,21 @@ WORDS: Mapping[str, Mapping[str, str]] = {
         "RACK": "nodes that may fail together. It is set when a node starts.",
         "lane": "one copy of each partition. A bright cell moves; the dim ones stay where they are.",
     },
+    "queues": {
+        "QUEUE": "a list or stream that was written lately, or that a client waits for.",
+        "DB": "its database.",
+        "TYPE": "list or stream.",
+        "LENGTH": "its elements now.",
+        "HISTORY": "its length in the last minute.",
+        "IN/S": "elements added per second, in the last 10 to 15 seconds.",
+        "OUT/S": "elements removed per second. Reading removes nothing from a stream.",
+        "WAITING": "clients in a blocking command, such as BRPOP.",
+        "GROUP": "a consumer group of the selected stream.",
+        "CONSUMERS": "the names that the group knows, connected or not.",
+        "LAG": "entries that a group has yet to get. For a stream, the highest of its groups.",
+        "PENDING": "entries that were delivered, and are not acknowledged.",
+        "EMPTY IN": "when the length or the lag reaches 0 at these rates, or else its trend.",
+    },
     "activity": _of("PART")
     | {
         "IN": "the database or the DynamoDB table of the key.",

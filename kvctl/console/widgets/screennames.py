@@ -14,7 +14,7 @@ from kvctl.console.keymap import SCREEN_TABS
 from kvctl.console.widgets.tones import Span, Toned
 
 ROOMY, TIGHT, BARE = " {0.number} {0.name} ", " {0.number}{0.name}", " {0.number}"
-FORMS = ((ROOMY, None), (TIGHT, 8), (TIGHT, 3), (TIGHT, 1), (TIGHT, 0), (BARE, None))
+FORMS = ((ROOMY, None), (TIGHT, 8), (TIGHT, 3), (TIGHT, 1), (TIGHT, 0), (BARE, None), (BARE, 0))
 """From the widest on: the form of a name, and the length of one whose key is its first letter."""
 
 
@@ -71,7 +71,7 @@ def places(here: str, width: int) -> list[tuple[str, Span]]:
         for tab in SCREEN_TABS:
             text, title = form.format(tab), f"{tab.number} {tab.name}"
             if letters is not None and tab.number.isalpha():
-                title = tab.name.capitalize()[:letters]
+                title = tab.name.capitalize()[: letters or int(tab.name == here)]
                 text = f" {title}".rstrip()
             found.append(
                 (tab.name, (f"{gap}[{title}]", "head") if tab.name == here else (text, "dim"))

@@ -273,19 +273,6 @@ def folded(line: Line, width: int) -> list[Line]:
 
 # ---- small pictures in text ------------------------------------------------------------------
 
-BARS = "▁▂▃▄▅▆▇█"
-
-
-def spark(values: Sequence[float | None], width: int) -> str:
-    """Show the last `width` values as bars, with a gap for each unknown one."""
-    shown = list(values)[-width:]
-    known = [v for v in shown if v is not None]
-    top = max(known, default=0.0)
-    text = "".join(
-        " " if v is None else BARS[round(v / top * 7)] if top > 0 else BARS[0] for v in shown
-    )
-    return text.rjust(width)
-
 
 def bar(share: float, width: int) -> str:
     """Show a share as a bar."""

@@ -51,6 +51,7 @@ COMMANDS = {
     "watch": "k --for 1ms",
     "explain": "k",
     "why": "k",
+    "queues": "k",
     "convert": "k",
     "export": "k",
     "edit": "k",

@@ -46,6 +46,7 @@ RUNS = {
     "why": "a:1",
     "tables": "",
     "activity": "--largest --limit 1",
+    "queues": "jobs",
     "up": "",
     "down": "--wipe --dry-run",
     "status": "",
