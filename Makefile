@@ -196,7 +196,7 @@ test-stops: setup
 soak: setup  ## watch the memory, descriptors and disks of real nodes under load: an hour
 	$(BIN)/python -m tools.soak $(FOR)
 
-# 76 incidents on real nodes, which `kvctl diagnose` must name: 45 minutes. Needs strace, and what test-hosts needs.
+# 80 incidents on real nodes, which `kvctl diagnose` must name: 45 minutes. Needs strace, and what test-hosts needs.
 test-incidents: setup
 	$(BIN)/python -m tests.incidents $(FOR)
 

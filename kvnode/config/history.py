@@ -37,6 +37,8 @@ SAMPLE_LEADERS = 3
 """A sample names the clients and keys that are among so many highest in any figure."""
 SAMPLE_LINKS = 16
 """Of more links, a sample has the worst."""
+SAMPLE_QUEUES = 8
+"""Of more lists in use, a sample has the longest."""
 METERED_MAX = 1_024
 """Clients, and keys, that are told apart during one sample. Further clients count as one."""
 METERED_STEPS = 32

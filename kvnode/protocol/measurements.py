@@ -212,6 +212,8 @@ class NodeSample(Struct, frozen=True, array_like=True, kw_only=True):
     """For about how many milliseconds this node suspected each member."""
     conditions: dict[str, int] = {}
     """The same for what was wrong with this node, by the values of `NodeCondition`."""
+    queues: dict[bytes, int] = {}
+    """The lengths of the longest lists that it has lately changed, by their stored keys."""
 
     @property
     def seconds(self) -> float:

@@ -138,7 +138,7 @@ def contended_key(stage: Stage, draw: Draw) -> Steps:
     stage.start_all()
     yield None
     key = f"stock:{draw.rng.randrange(10_000)}"
-    clients = draw.rng.randint(6, 15) if draw.variant else draw.rng.randint(240, 300)
+    clients = draw.rng.randint(6, 15) if draw.variant else draw.rng.randint(120, 180)
     style = "WATCH" if draw.variant else "MULTI"
     with stage.client("contend", key, clients, style):
         time.sleep(INCIDENT_S)
@@ -315,6 +315,16 @@ def slow_subscriber(stage: Stage, draw: Draw) -> Steps:
         yield Truth(f"reads none of its messages of {kilobytes} KB", (draw.client,))
 
 
+def growing_queue(stage: Stage, draw: Draw) -> Steps:
+    stage.start_all()
+    yield None
+    key = f"jobs:{draw.client}"
+    popped = 4 if draw.variant else 0
+    with stage.client("backlog", draw.node, key, popped):
+        time.sleep(2 * INCIDENT_S)
+        yield Truth(f"{popped} of every 10 jobs are taken", (key,))
+
+
 CAUSES: dict[str, Callable[[Stage, Draw], Steps]] = {
     "slow disk": slow_disk,
     "stalled process": stalled_process,
@@ -333,6 +343,7 @@ CAUSES: dict[str, Callable[[Stage, Draw], Steps]] = {
     "full disk": full_disk,
     "full cache": full_cache,
     "failed check": failed_check,
+    "growing queue": growing_queue,
     "connection leak": connection_leak,
     "slow subscriber": slow_subscriber,
 }

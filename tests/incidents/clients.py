@@ -156,6 +156,17 @@ def overfill(node: str, name: str, kilobytes: str) -> None:
         repeat(partial(step, connect(node, name, 15)), 0.2)
 
 
+def backlog(node: str, key: str, popped: str) -> None:
+    """Push ten jobs at a time, and pop fewer."""
+    server = connect(node, "jobs")
+
+    def step() -> None:
+        server.lpush(key, *range(10))
+        server.rpop(key, int(popped))
+
+    repeat(step, 0.1)
+
+
 def leak(node: str, name: str, per_s: str) -> None:
     """Open a connection for each request, and close none."""
     servers = []
@@ -201,7 +212,7 @@ def spin(core: str) -> None:
 
 PROGRAMS: tuple[Callable[..., None], ...] = (
     *(ordinary, sessions, rows, delete, mistaken, expensive),
-    *(contend, flood, overfill, leak, deaf, congest, fill, spin),
+    *(contend, flood, overfill, backlog, leak, deaf, congest, fill, spin),
 )
 
 if __name__ == "__main__":

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from itertools import pairwise
 
+from kvctl.facts.damage import key_name
 from kvctl.facts.diagnosis.timeline import Episode, Hit, Incident, Timeline
 from kvctl.facts.diagnosis.wording import client_name, client_text, listed
 from kvctl.facts.evidence import Evidence
@@ -19,6 +21,9 @@ LEAKED_MIN = 100
 IDLE_REQUESTS_PER_S = 1
 """Added connections that send more than this each are in use."""
 HANDSHAKE_REQUESTS = 10
+BACKLOG_MIN = 200
+BACKLOG_MS = 16_000
+"""A shorter rise is a burst, which is what a queue is for."""
 
 
 def _rises(
@@ -93,5 +98,41 @@ def _leak(timeline: Timeline, episode: Episode) -> Incident:
         evidence=(Evidence(text, "connections", "", plot),),
         effect="at its limit a node refuses new connections",
         next="make it close its connections, or share one pool; CLIENT LIST shows them",
+        harmless=True,
+    )
+
+
+def growing_queues(timeline: Timeline) -> Iterator[Incident]:
+    """Lists that gain elements faster than they lose them."""
+    hits: defaultdict[tuple[bytes, str], list[Hit]] = defaultdict(list)
+    for node, sample in timeline:
+        for key in sample.queues:
+            hits[key, node].append(Hit(node, sample))
+    found: defaultdict[bytes, list[Episode]] = defaultdict(list)
+    for (key, _), own in hits.items():
+        found[key] += _rises(timeline, own, partial(_length, key), BACKLOG_MIN)
+    for key, rises in found.items():
+        for episode in timeline.merged(rises):
+            if episode.length_ms >= BACKLOG_MS:
+                yield _backlog(timeline, episode, key)
+
+
+def _length(key: bytes, sample: NodeSample) -> int:
+    return sample.queues[key]
+
+
+def _backlog(timeline: Timeline, episode: Episode, key: bytes) -> Incident:
+    lengths = [sample.queues[key] for sample in episode.samples]
+    per_minute = (max(lengths) - min(lengths)) * 60_000 // episode.length_ms
+    text = f"its length rose from {min(lengths):,} to {max(lengths):,}"
+    plot = timeline.plot(episode, lambda sample: sample.queues.get(key))
+    return Incident(
+        episode=episode,
+        subjects=(key_name(key),),
+        sentence=f"the queue {key_name(key)} only {episode.tense('grows', 'grew')}, "
+        f"by {per_minute:,} elements a minute",
+        evidence=(Evidence(text, "length", "", plot[: len(episode.nodes)]),),
+        effect="its jobs wait longer and longer",
+        next="start its workers, or add some; kvctl queues shows how fast they are",
         harmless=True,
     )

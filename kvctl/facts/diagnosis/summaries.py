@@ -32,6 +32,7 @@ SIGNS: tuple[tuple[Callable[[NodeSample], float], float], ...] = (
     (lambda s: sum(each.work_ms for each in s.clients), clients.COSTLY_MS_PER_S * SUSTAINED_S),
     (lambda s: sum(s.silent_peers.values()), 1),
     (lambda s: sum(s.conditions.values()), 1),
+    (lambda s: max(s.queues.values(), default=0), growth.BACKLOG_MIN),
     (lambda s: s.connections, growth.LEAKED_MIN),
     (lambda s: sum(s.slow.values()), clients.ERRORS_MIN),
     (lambda s: s.errors, clients.ERRORS_MIN),

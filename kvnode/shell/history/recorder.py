@@ -309,6 +309,7 @@ class Recorder(Instruments):
             hot_keys=tuple(self._traffic.take_keys()),
             clients=tuple(clients),
             slowest=max(self._slow, key=lambda entry: entry.took_ms, default=None),
+            queues=summaries.longest_queues(self._local.queues.lengths()),
             throttled_ms=grown["throttled_ms"],
             silent_peers=dict.fromkeys(silent_peers(report), round(lasted)),
             conditions=dict.fromkeys(conditions, round(lasted)),

@@ -6,7 +6,7 @@ Never: loses the counts of a client that it does not name.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from functools import reduce
 from heapq import nlargest
 from operator import attrgetter
@@ -55,6 +55,7 @@ def summary(earlier: NodeSample, later: NodeSample) -> NodeSample:
         links=worst_links(_by_name(earlier.links + later.links, "peer", combined_link)),
         hot_keys=leading_keys(_by_name(earlier.hot_keys + later.hot_keys, "key", _combined)),
         clients=leading_clients(_by_name(earlier.clients + later.clients, "client", _combined)),
+        queues=longest_queues(earlier.queues | later.queues),
         slowest=max(slow, key=attrgetter("took_ms"), default=None),
     )
 
@@ -79,6 +80,12 @@ def leading_clients(clients: Sequence[ClientFigures]) -> tuple[ClientFigures, ..
 def leading_keys(keys: Sequence[KeyFigures]) -> tuple[KeyFigures, ...]:
     """Those that lead in any figure."""
     return _leaders(keys, KEY_RANKS)
+
+
+def longest_queues(lengths: Mapping[bytes, int]) -> dict[bytes, int]:
+    """As many as a sample has room for."""
+    longest = nlargest(config.SAMPLE_QUEUES, lengths, key=lengths.__getitem__)
+    return {key[: config.HISTORY_KEY_BYTES]: lengths[key] for key in longest}
 
 
 def worst_links(links: Iterable[LinkFigures]) -> tuple[LinkFigures, ...]:
