@@ -30,9 +30,10 @@ OVERLOAD_REQUESTS_PER_S = 200
 
 CONFLICTS_PER_S = 3
 CONFLICTS_MIN = 100
-FELT_MS = 25
+FELT_MS = 40
 FELT_FACTOR = 4
 """Clients feel contention if their requests take so long, and so many times as long as a get or put."""
+ALWAYS_FELT_MS = 100
 
 BACKGROUND_MS_PER_S = 150
 CALM_WORK_SHARE = 0.25
@@ -138,9 +139,9 @@ def _is_felt(sample: NodeSample, key: KeyFigures) -> bool:
         return True
     limit_ms = max(FELT_MS, FELT_FACTOR * (latency_ms([sample], 50) or 0))
     if requests := key.reads + key.writes:
-        return key.took_ms >= limit_ms * requests
+        return key.took_ms >= min(limit_ms, ALWAYS_FELT_MS) * requests
     # A request is timed under its first key only.
-    return any(each.took_ms >= limit_ms * _round_trips(each) for each in sample.clients)
+    return any(each.took_ms >= ALWAYS_FELT_MS * _round_trips(each) for each in sample.clients)
 
 
 def _round_trips(client: ClientFigures) -> int:

@@ -26,6 +26,8 @@ from kvnode.protocol.measurements import NodeSample
 
 RISE_FACTOR = 4
 SLOW_MS = 50
+SLOW_MEAN_MS = 250
+"""The mean of all requests also changes with the mix of commands, so it has to be higher."""
 REQUESTS_MIN = 5
 """A sample with fewer tells nothing."""
 CHANGE_FACTOR = 2
@@ -42,7 +44,8 @@ def rises(timeline: Timeline) -> Iterator[Incident]:
             plot = timeline.plot(episode, _error_percent)
             rise = Evidence(f"{percent(share)} of the requests failed", "errors", "%", plot)
             yield _incident(timeline, episode, rise)
-    for episode in _episodes(timeline, _latency_ms, SLOW_MS):
+    slow = _episodes(timeline, _p90_ms, SLOW_MS) + _episodes(timeline, _mean_ms, SLOW_MEAN_MS)
+    for episode in timeline.merged(slow):
         slow_ms = typical(filter(None, map(_latency_ms, episode.samples)))
         plot = timeline.plot(episode, _latency_ms)
         rise = Evidence(f"requests took {duration(slow_ms)}", "latency", "ms", plot)
@@ -55,12 +58,19 @@ def _error_percent(sample: NodeSample) -> float | None:
     return 100 * cluster_errors(sample) / sample.requests
 
 
-def _latency_ms(sample: NodeSample) -> float | None:
-    """The p90 of gets and puts, or the mean of all requests, which has scripts and scans too."""
+def _p90_ms(sample: NodeSample) -> float | None:
+    return latency_ms([sample], 90) if sample.requests >= REQUESTS_MIN else None
+
+
+def _mean_ms(sample: NodeSample) -> float | None:
+    """Unlike the percentiles, this has scripts, transactions and scans too."""
     if sample.requests < REQUESTS_MIN:
         return None
-    mean_ms = sum(each.took_ms for each in sample.clients) / sample.requests
-    return max(mean_ms, latency_ms([sample], 90) or 0)
+    return sum(each.took_ms for each in sample.clients) / sample.requests
+
+
+def _latency_ms(sample: NodeSample) -> float | None:
+    return max(filter(None, (_p90_ms(sample), _mean_ms(sample))), default=None)
 
 
 def _episodes(timeline: Timeline, figure: Figure, least: float) -> list[Episode]:
