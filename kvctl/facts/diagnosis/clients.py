@@ -24,7 +24,7 @@ from kvnode.protocol.activity import ClientLabel
 from kvnode.protocol.measurements import OTHER_CLIENTS, ClientFigures, NodeSample
 
 COSTLY_MS_PER_S = 50
-COSTLY_COMMAND_MS = 20
+COSTLY_COMMAND_MS = 10
 COSTLY_SHARE = 0.5
 COSTLY_ROWS_PER_S = 2_000
 
