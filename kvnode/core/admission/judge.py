@@ -31,6 +31,7 @@ from kvnode.protocol import messages as m
 from kvnode.protocol.reports import Nonsense
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NO_BALLOT, Address, Ballot, NodeId
+from kvnode.protocol.wire import Wire
 
 LATE = "late"
 """What a rule says of a message that was true when it was sent, but is about an earlier ring. It is
@@ -48,7 +49,7 @@ class Judge:
     def over(self, handlers: dict[type, Handler]) -> dict[type, Handler]:
         """Put each handler behind the validation of its type of message, if that has one."""
         return {
-            kind: self._behind(handler) if "validate" in vars(kind) else handler
+            kind: self._behind(handler) if _has_validate(kind) else handler
             for kind, handler in handlers.items()
         }
 
@@ -151,3 +152,7 @@ class Judge:
         if ring.epoch != held.epoch + 1 or ring.branch != held.branch:
             return f"epoch {ring.epoch} does not follow {held.epoch}"
         return ring_problem(ring) or successor_problem(held, ring)
+
+
+def _has_validate(kind: type) -> bool:
+    return any("validate" in vars(base) for base in kind.__mro__ if base is not Wire)

@@ -52,7 +52,7 @@ from kvnode.protocol.types import (
 )
 
 BUSY = Failed(0, 0, Error.OVERLOADED, "too many reads of whole collections wait here")
-HINT = "kvctl get and Client.elements read it, from release 0.6.0 on"
+HINT = "kvctl get and Client.elements read it; upgrade a kvctl that is older than 0.6.0"
 
 
 class WholeValues:
