@@ -30,6 +30,7 @@ SECONDS = 2
 METHOD = """\
 Jobs a second; `bench/jobs.py` has their commands. Clients are spread over the nodes, and wait for each reply.
 Redis is one server with `appendfsync always`. The three take turns for {} rounds of {} s, each on new keys.
+The jobs with two `MULTI`s come from a list of 1,500, which Redis empties sooner.
 Every round checks its replies and what is stored. The ratio is to the other release, with its range."""
 
 
@@ -101,9 +102,9 @@ async def one_round(row: Row, addresses: list[str], prefix: str) -> tuple[float,
     numbers, outcomes, began = count(), list[bool](), time.monotonic()
 
     async def repeat(client: JobClient) -> None:
-        while time.monotonic() < began + SECONDS:
+        while time.monotonic() < began + SECONDS and (number := next(numbers)) < work.JOBS:
             try:
-                await client.run(work.job(next(numbers)))
+                await client.run(work.job(number))
                 outcomes.append(True)
             except hiredis.ReplyError:
                 outcomes.append(False)

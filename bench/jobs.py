@@ -6,6 +6,7 @@ Each workload checks its replies, and in the end what the server holds.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Generator
 from typing import Any, TypeVar
 
@@ -36,6 +37,9 @@ def run(job: Generator[list[Command], Any, T], ask: Callable[[list[Command]], li
 class Work:
     """One kind of job, on keys with a prefix of its own."""
 
+    JOBS = sys.maxsize
+    """How many there are."""
+
     def __init__(self, prefix: str) -> None:
         self.prefix = prefix
 
@@ -56,10 +60,10 @@ class Work:
 class TwoMultis(Work):
     """As a Celery worker: a blocking pop, and two transactions that note and acknowledge the job."""
 
-    JOBS = 12_000
+    JOBS = 1_500
 
     def prepare(self) -> Job:
-        """Enough jobs of 1 KB for the fastest server."""
+        """A backlog of jobs of 1 KB."""
         for start in range(0, self.JOBS, 500):
             yield [("LPUSH", self.prefix + "0", *(f"{start + n:1000}" for n in range(500)))]
 

@@ -37,6 +37,8 @@ class PopWaiter(Struct, kw_only=True, eq=False):
     """The request that waits. None while the front door reads or pops."""
     notified: bool = False
     """Whether a key may have changed since that began."""
+    listens: bool = False
+    """Whether its keys are among the node's interests. A pop that finds an element needs no notices."""
 
 
 class PopWaiters:
@@ -72,6 +74,12 @@ class PopWaiters:
         if waiter is None:
             self._begin(client, request)
             return
+        if not waiter.listens:
+            if refusal := self._leases.no_room(waiter.topics):
+                self.forget(client)
+                refuse(self._local, client, request.rid, refusal)
+                return
+            self._listen(waiter)
         waiter.rid = request.rid
         waiter.notified |= request.at_once
         if self._local.now >= waiter.deadline:
@@ -93,11 +101,19 @@ class PopWaiters:
             deadline=local.now + request.timeout_ms if request.timeout_ms else NO_TIMER,
             rid=request.rid,
         )
-        self.interests += len(topics)
         for topic in topics:
             self._queues.setdefault(topic.name, {}).setdefault(waiter.value_type, {})[waiter] = None
+        if self._has_value(topics[0].name):
+            return self._wake(waiter, POP_FIRST)
+        self._listen(waiter)
+        return self._wake(waiter)
+
+    def _listen(self, waiter: PopWaiter) -> None:
+        """No change since its read is missed: a key that is new among the interests is rechecked."""
+        waiter.listens = True
+        self.interests += len(waiter.topics)
+        for topic in waiter.topics:
             self._leases.add(topic)
-        return self._wake(waiter, POP_FIRST if self._has_value(topics[0].name) else READ_KEYS)
 
     def _has_value(self, key: bytes) -> bool:
         """A guess from this node's copy."""
@@ -123,9 +139,10 @@ class PopWaiters:
         if waiter.rid is not None:
             to_door(self._local, client, DoorReply(waiter.rid, 0))
         may_leave_elements = waiter.rid is None or waiter.notified
-        self.interests -= len(waiter.topics)
         for topic in waiter.topics:
-            self._leases.remove(topic)
+            if waiter.listens:
+                self.interests -= 1
+                self._leases.remove(topic)
             queues = self._queues[topic.name]
             queue = queues[waiter.value_type]
             was_first = next(iter(queue)) is waiter
@@ -162,5 +179,6 @@ class PopWaiters:
         """What must hold between turns. Raises AssertionError."""
         for waiter in self._waiters.values():
             if waiter.rid is not None:
+                assert waiter.listens, "a waiter sleeps, and gets no notices"
                 assert not waiter.notified, "a waiter sleeps after a notice"
                 assert waiter.deadline >= self.wake_at, "the deadline of a waiter has no timer"
