@@ -83,6 +83,8 @@ class StagedCommits:
         self.waiting: dict[StagedCommit, None] = {}
         self.late: set[NodeId] = set()
         """The peers that had not voted when their last commit ended. The next does not wait for them."""
+        self.busy_until: Millis = 0
+        """A commit that begins by then is one of a series, so the next message can take its release along."""
         self.last = NO_BALLOT
         """The last ballot. Without one, the next has a new `by`."""
 
@@ -143,17 +145,16 @@ class StagedCommits:
             self._count(rid, peer, agrees=False)
 
     def on_tick(self, now: Millis) -> None:
-        """Write the releases that no commit has taken along, and let commits look at the time."""
-        if self.local.outbox.deferred:
-            self.local.outbox.write_deferred()
+        """Send and write the releases that nothing has taken along, and let commits look at the time."""
+        self.local.outbox.flush()
         if self.waiting:
             for commit in list(self.waiting):
                 commit.wake()
 
     @property
     def busy(self) -> bool:
-        """Whether a commit waits, or a release is not written."""
-        return bool(self.waiting or self.local.outbox.deferred)
+        """Whether a commit waits, or a release is not sent or written."""
+        return bool(self.waiting or self.local.outbox.deferred or self.local.outbox.postponed)
 
     @property
     def wake_at(self) -> Millis:
@@ -301,10 +302,13 @@ class StagedCommit:
         for peer, witness in zip(self._peers, WITNESSES, strict=False):
             registers = self._staged(witness, registers)
             local.outbox.send(peer, self._stage(votes.rid, peer, registers))
+        in_series = local.now < self._staging.busy_until
         committed = yield from self._reach_every_majority(votes, registers)
         if committed:
+            self._staging.busy_until = local.now + config.TICK_MS
+            send = local.outbox.send_with_next if in_series else local.outbox.send
             for peer in self._peers:
-                local.outbox.send(peer, self._advance(votes.rid, peer, RELEASED))
+                send(peer, self._advance(votes.rid, peer, RELEASED))
         else:
             self._staging.last = NO_BALLOT  # the next commit would replace this one's write id
             for place in votes.outbid:

@@ -87,6 +87,8 @@ class Outbox:
         self._aside: Aside | None = None
         self.deferred: dict[bytes, bytes] = {}
         """See `defer_registers`. Invariant: there are none while a turn has anything else aside."""
+        self.postponed: Sends = {}
+        """See `send_with_next`."""
         self._control: Sends = {}
         self._confirmed: dict[Address, list[int]] = {}
         """The request ids in this turn's `ReplicaWritten` to each address."""
@@ -129,6 +131,10 @@ class Outbox:
             self._sends[to] = [message]
         else:
             box.append(message)
+
+    def send_with_next(self, to: Address, message: Message) -> None:
+        """Leave before the next message to this address, or with `flush`."""
+        self.postponed.setdefault(to, []).append(message)
 
     def tell(self, to: Address, message: Message) -> None:
         """Leave at once, in a lane of its own that no data can block."""
@@ -225,12 +231,14 @@ class Outbox:
 
     def defer_registers(self, registers: dict[bytes, bytes]) -> None:
         """The same for registers that every round could derive from what is durable. They are shown at
-        once, and cause no commit: they go with the next one, or with `write_deferred`.
+        once, and cause no commit: they go with the next one, or with `flush`.
         """
         (self.deferred if self._aside is None else self._aside.registers).update(registers)
 
-    def write_deferred(self) -> None:
-        """Have the deferred registers committed in this turn."""
+    def flush(self) -> None:
+        """Have the deferred registers committed in this turn, and the postponed messages sent."""
+        for to in self.postponed:
+            self._sends.setdefault(to, [])
         if self.deferred:
             self._set_aside()
 
@@ -368,6 +376,9 @@ class Outbox:
 
     def take(self) -> Turn:
         """End the turn: hand out what it owes, and begin the next."""
+        if self.postponed:
+            for to in [to for to in self.postponed if to in self._sends or to in self._acks]:
+                self._sends[to] = self.postponed.pop(to) + self._sends.get(to, [])
         own = self._sends.pop(self._me, None)
         if own is not None:
             self._ripe.append((None, own))

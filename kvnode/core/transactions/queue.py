@@ -72,12 +72,12 @@ class CommitQueue:
         self._running: dict[BatchCommit, None] = {}
         self._claims: dict[bytes, BatchCommit] = {}
         self.waiting: list[Pending] = []
-        """The oldest first. Invariant: while there are any, a batch runs or `_due`."""
+        """The oldest first. Invariant: while there are any, a batch runs."""
         self.awaited: set[bytes] = set()
         """Their keys."""
         self._numbers = count(1)
-        self._due = False
-        """Whether the next turn looks who can begin."""
+        self.ended: list[BatchCommit] = []
+        """The batches of this turn after which others may begin. Invariant: none between turns."""
 
     def add(self, pending: Pending) -> None:
         """Carry out a transaction when its turn has come."""
@@ -129,13 +129,14 @@ class CommitQueue:
         for key in commit.claimed:
             if self._claims.get(key) is commit:
                 del self._claims[key]
-        if self.waiting and not self._due:
-            self._due = True  # not at once: a long line that fails would all be on the stack
-            self.local.outbox.soon(self._dispatch, None)
+        if self.waiting:
+            self.ended.append(
+                commit
+            )  # not at once: a long line that fails would all be on the stack
 
-    def _dispatch(self, _: None = None) -> None:
+    def dispatch(self) -> None:
         """Begin all whose turn has come, and refuse those that have waited for too long."""
-        self._due = False
+        self.ended.clear()
         now, slow = self.local.now, self._lua_is_slow()
         # Whether a transaction has scripts -> the keys for which it has to wait.
         blocked = {True: set(self._claims), False: set(self._claims)}
@@ -279,7 +280,7 @@ class CommitQueue:
         slow = self._lua_is_slow()
         for each in self.waiting:
             if (each.gives_up_at or each.deadline) <= now or (slow and not each.has_scripts):
-                self._dispatch()
+                self.dispatch()
                 break
 
     @property
@@ -294,7 +295,7 @@ class CommitQueue:
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        assert not self.waiting or self._running or self._due, "a transaction waits for nothing"
+        assert not self.waiting or self._running, "a transaction waits for nothing"
         assert self._running or not self._claims, "keys are claimed by no batch"
         self.evaluator.slices.check_invariants()
 
