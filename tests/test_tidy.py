@@ -226,6 +226,7 @@ CITATION = re.compile(DOCUMENT.pattern + r"(?:\s+(?:(\d+(?:,\s+\d+)*)|\"([^\"]+)
 NOWHERE = re.compile(r"PROTOCOL-CASES|\b(?:CONTRACT|RELIABILITY|LESSONS|ARCHITECTURE)\b(?!\.md)")
 """Documents under names without a path: whoever looks for one finds nothing."""
 LINK = re.compile(r"\]\((?!https?:)([^)#\s]*)(?:#([^)\s]+))?\)")
+DEPLOYED = (".yml", ".yaml", ".service", ".sh", "Containerfile", "dashboard.json")
 TEST = re.compile(r"(tests/[\w/]+\.py)::(test_\w+)")
 
 
@@ -242,9 +243,9 @@ def texts(*endings: str) -> Iterator[tuple[str, str]]:
 
 
 def test_every_citation_leads_somewhere() -> None:
-    """The document is there, and has that number or that heading."""
+    """The document is there, and has that number or that heading: also in messages and help."""
     wrong = []
-    for path, text in texts(".py", ".toml", ".md", "Makefile"):
+    for path, text in texts(".py", ".toml", ".md", "Makefile", *DEPLOYED):
         if path == "tests/test_tidy.py":
             continue
         folder = Path(path).parent if path.endswith(".md") else Path()

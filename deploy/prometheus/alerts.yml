@@ -1,4 +1,4 @@
-# Each alert has its entry in docs/monitoring.md "Alerts". The links lead to the copy of the manual
+# Each alert has its entry in docs/troubleshooting.md. The links lead to the copy of the manual
 # that Prometheus serves: docs/monitoring.md "Scrape three machines".
 groups:
   - name: kvnode
@@ -12,7 +12,7 @@ groups:
           severity: critical
         annotations:
           summary: "None of the {{ $value }} nodes of {{ $labels.job }} serves"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodeoutage"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#no-node-answers"
 
       - alert: KvnodeNoTargets
         expr: >-
@@ -23,7 +23,7 @@ groups:
           severity: critical
         annotations:
           summary: "Prometheus has no target for {{ or $labels.job \"any cluster\" }}"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodenotargets"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#prometheus-has-no-targets"
 
       - alert: KvnodeDown
         expr: up{job=~"kvnode.*"} == 0
@@ -32,7 +32,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodedown"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-node-is-down"
 
       - alert: KvnodeQuorumLost
         expr: max by (job) (kvnode_partitions_without_quorum) > 0
@@ -41,7 +41,7 @@ groups:
           severity: critical
         annotations:
           summary: "A node of {{ $labels.job }} sees no quorum for {{ $value }} partitions"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodequorumlost"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#too-few-replicas-answer"
 
       - alert: KvnodeCopiesMissing
         expr: max by (job) (kvnode_partitions_under_replicated) > 0
@@ -50,7 +50,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.job }} lack copies after a forced removal"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodecopiesmissing"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#copies-are-missing"
 
       - alert: KvnodeRackAtRisk
         expr: max by (job) (kvnode_partitions_in_one_rack) > 0
@@ -59,7 +59,7 @@ groups:
           severity: warning
         annotations:
           summary: "The loss of one rack would cost {{ $value }} partitions of {{ $labels.job }} their quorum"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnoderackatrisk"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#one-rack-has-too-many-copies"
 
       - alert: KvnodeMemberDown
         expr: max by (job) (kvnode_members{state="down"}) > 0
@@ -68,7 +68,7 @@ groups:
           severity: warning
         annotations:
           summary: "A node of {{ $labels.job }} has {{ $value }} members as down"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodememberdown"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#nodes-cannot-reach-each-other"
 
       - alert: KvnodeNotReady
         expr: kvnode_ready == 0
@@ -77,7 +77,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} runs, but is not ready"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodenotready"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-node-is-not-ready-or-does-not-vote"
 
       - alert: KvnodeRequestsFailing
         expr: >-
@@ -90,7 +90,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} fail"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnoderequestsfailing"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#requests-are-slow-or-fail"
 
       - alert: KvnodeSlowRequests
         expr: histogram_quantile(0.99, rate(kvnode_request_duration_seconds_bucket[5m])) > 0.5
@@ -99,7 +99,7 @@ groups:
           severity: warning
         annotations:
           summary: "p99 at {{ $labels.instance }} is {{ $value | humanizeDuration }}"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodeslowrequests"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#requests-are-slow-or-fail"
 
       - alert: KvnodeSlowCommits
         expr: histogram_quantile(0.99, rate(kvnode_commit_duration_seconds_bucket[5m])) > 0.25
@@ -108,7 +108,7 @@ groups:
           severity: warning
         annotations:
           summary: "p99 of commits at {{ $labels.instance }} is {{ $value | humanizeDuration }}"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodeslowcommits"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-disk-is-slow"
 
       - alert: KvnodeDiskFilling
         expr: >-
@@ -120,7 +120,7 @@ groups:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full, or will be within four hours"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodediskfilling"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-disk-is-filling-or-full"
 
       - alert: KvnodeRefusesWrites
         expr: kvnode_writable == 0
@@ -129,7 +129,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} takes no new writes"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnoderefuseswrites"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#writes-fail-on-a-node-that-responds"
 
       - alert: KvnodeDamagedRows
         expr: increase(kvnode_damaged_rows_total[1h]) > 0
@@ -137,7 +137,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has read rows that fail their checksum"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodedamagedrows"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#rows-are-damaged"
 
       - alert: KvnodeHintsOld
         expr: kvnode_hints_age_seconds > 1800
@@ -146,7 +146,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has kept a hint for {{ $value | humanizeDuration }}"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodehintsold"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#hints-pile-up"
 
       - alert: KvnodeRepairLate
         expr: kvnode_repair_age_seconds > 3600
@@ -155,7 +155,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has not compared a partition for {{ $value | humanizeDuration }}"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnoderepairlate"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#repair-is-late"
 
       - alert: KvnodeMoveStuck
         expr: >-
@@ -166,7 +166,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.job }} are to move, and no data flows"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodemovestuck"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-join-or-leave-does-not-finish"
 
       - alert: KvnodeClockSkew
         expr: max by (job) (kvnode_clock_skew_seconds) > 2
@@ -175,7 +175,7 @@ groups:
           severity: warning
         annotations:
           summary: "The clocks of {{ $labels.job }} are {{ $value | humanizeDuration }} apart"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodeclockskew"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#clocks-differ"
 
       - alert: KvnodeVersionsDiffer
         expr: count by (job) (count by (job, version) (kvnode_info)) > 1
@@ -184,7 +184,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} runs {{ $value }} versions"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodeversionsdiffer"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#versions-differ"
 
       - alert: KvnodeLoginsRefused
         expr: sum by (job, instance) (rate(kvnode_refused_logins_total[5m])) > 0.1
@@ -193,7 +193,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} keeps refusing keys or passwords"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodeloginsrefused"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#logins-are-refused"
 
       - alert: KvnodeCertificateEnding
         expr: >-
@@ -205,7 +205,7 @@ groups:
           severity: warning
         annotations:
           summary: "A certificate of the {{ $labels.of }} at {{ $labels.instance }} has {{ $value | humanizeDuration }} left"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodecertificateending"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-certificate-expires-or-a-reload-fails"
 
       - alert: KvnodeCertificateEnded
         expr: >-
@@ -216,7 +216,7 @@ groups:
           severity: critical
         annotations:
           summary: "The certificate of {{ $labels.instance }} has ended, or ends within a day"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodecertificateended"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-certificate-expires-or-a-reload-fails"
 
       - alert: KvnodeReloadFailed
         expr: kvnode_key_reload_failed == 1
@@ -225,7 +225,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has not taken a key, a list or a certificate"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodereloadfailed"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-certificate-expires-or-a-reload-fails"
 
       - alert: KvnodeWritesTooLarge
         expr: sum by (job) (increase(kvnode_oversized_writes_total[1h])) > 0
@@ -233,7 +233,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} refuses writes that exceed max_pair_bytes: caches may serve old data"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodewritestoolarge"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#large-values-are-refused-or-a-cache-serves-old-ones"
 
       - alert: KvnodeBackupOld
         expr: time() - (max by (job) (kvnode_last_backup_timestamp_seconds) != 0) > 26 * 3600
@@ -242,7 +242,7 @@ groups:
           severity: warning
         annotations:
           summary: "The last backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodebackupold"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#the-last-backup-is-old"
 
       - alert: KvnodeCacheFull
         expr: max by (job, db) (avg_over_time(kvnode_cache_db_full[10m])) > 0.2
@@ -251,7 +251,7 @@ groups:
           severity: warning
         annotations:
           summary: "Cache database {{ $labels.db }} of {{ $labels.job }} is over its budget, and refuses writes"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodecachefull"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-cache-refuses-writes"
 
       - alert: KvnodeRestartLoop
         expr: last_over_time(kvnode_starts_total[30m]) - min_over_time(kvnode_starts_total[30m]) >= 3
@@ -259,4 +259,4 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has restarted {{ $value }} times in half an hour"
-          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnoderestartloop"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-node-crashes-or-keeps-restarting"

@@ -1,4 +1,4 @@
-# Scrapes the cluster of docs/three-machines.md. Rules and dashboard expect a job for each
+# Scrapes the cluster of docs/deployment.md. Rules and dashboard expect a job for each
 # cluster, whose name begins with "kvnode".
 global:
   scrape_interval: 5s

@@ -1,6 +1,7 @@
 """Labs: lessons that are predicted and then tried on a real cluster. `kvctl learn` runs them.
 
-A name without a slash or `.toml` means a lab of this folder. docs/labs.md describes the format.
+A name without a slash or `.toml` means a lab of this folder.
+docs/internals/labs.md describes the format.
 
 lab.py        the file: its tables, and what may be wrong with them. Read this first
 script.py     the lines, conditions and texts in it

@@ -1,4 +1,4 @@
-"""A temporary cluster of real nodes, for the tests of an application (docs/testing.md).
+"""A temporary cluster of real nodes, for the tests of an application (docs/python.md).
 
 with cluster(nodes=3) as c:
     c.kill("n2")

@@ -1,4 +1,4 @@
-"""The programs that are run, and the table that docs/applications.md has of them."""
+"""The programs that are run, and the table that docs/internals/suites.md has of them."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ from tests.conftest import eventually
 from tests.suites.servers import HOST, three_nodes
 
 RUNNERS = {"js": "node", "php": "php", "rb": "ruby"}
-PAGE = Path(__file__).parents[2] / "docs/applications.md"
+PAGE = Path(__file__).parents[2] / "docs/internals/suites.md"
 
 
 def run(program: Program, site: python_apps.Site) -> None:

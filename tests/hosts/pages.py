@@ -18,12 +18,11 @@ scp() { local to=${!#}; cp "${@:1:$#-1}" "$HOME/../${to%%:*}/${to#*:}"; }
 
 
 def sections(page: Path) -> dict[str, str]:
-    """The number of a section -> its commands."""
-    parts = re.findall(r"(?ms)^## (\d)\. (.*?)(?=^## |\Z)", page.read_text())
+    """The number of a section -> its commands. No command stands between numbered sections."""
+    steps = page.read_text().partition("\n## systemd\n")[0]  # tests/kube follows the rest
+    parts = re.findall(r"(?ms)^## (\d)\. (.*?)(?=^## |\Z)", steps)
     found = {number: "".join(re.findall(r"(?ms)^```sh\n(.*?)^```", text)) for number, text in parts}
-    assert "".join(found.values()) == "".join(
-        re.findall(r"(?ms)^```sh\n(.*?)^```", page.read_text())
-    )
+    assert "".join(found.values()) == "".join(re.findall(r"(?ms)^```sh\n(.*?)^```", steps))
     return found
 
 

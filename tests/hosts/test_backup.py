@@ -1,4 +1,4 @@
-"""The backup and the restore of docs/three-machines.md, as they stand there."""
+"""The backup and the restore of docs/deployment.md, as they stand there."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.hosts.network import COMMAND_S, ROOT, Host, ip4
 from tests.hosts.pages import follow, sections
 from tests.hosts.site import WITHIN_S, Site
 
-PAGE = ROOT / "docs/three-machines.md"
+PAGE = ROOT / "docs/deployment.md"
 CONTENTS = [sys.executable, "-m", "tests.hosts.contents"]
 
 

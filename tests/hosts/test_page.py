@@ -1,4 +1,4 @@
-"""docs/three-machines.md, block by block, in one shell on a host that is no member."""
+"""docs/deployment.md, block by block, in one shell on a host that is no member."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.hosts.network import ROOT, ip4
 from tests.hosts.pages import follow, sections
 from tests.hosts.site import Site
 
-PAGE = ROOT / "docs/three-machines.md"
+PAGE = ROOT / "docs/deployment.md"
 CONSOLE = "kvctl dashboard"
 
 

@@ -31,7 +31,7 @@ def test_every_credential_is_changed_and_a_stolen_host_shut_out_under_load(site:
     hosts, op = site.add_hosts(4), site.op
     del op.env["KVCTL_KEY"]
     site.network.set_names({host.name: ip4(host.number) for host in hosts})
-    machines = sections(ROOT / "docs/three-machines.md")
+    machines = sections(ROOT / "docs/deployment.md")
     follow(op, machines["1"] + machines["2"] + machines["3"].partition("kvctl dashboard")[0])
     assert sections(PAGE).keys() == set("12345")
     make, renew = blocks(PAGE, "1. Renew the certificate")

@@ -28,10 +28,10 @@ SYSTEMCTL = 'systemctl() { [ "$2" = --now ] && command systemctl --root=/ "$1" "
 def test_from_the_page_alone_a_node_is_installed_and_serves_as_its_user(
     site: Site, tmp_path: Path
 ) -> None:
-    """With the files that docs/three-machines.md gives a host, for a cluster of one."""
+    """With the files that docs/deployment.md gives a host, for a cluster of one."""
     (host,), op, root = site.add_hosts(1), site.op, tmp_path / "root"
     site.network.set_names({host.name: ip4(host.number)})
-    machines = sections(ROOT / "docs/three-machines.md")
+    machines = sections(ROOT / "docs/deployment.md")
     send_files = re.sub(r".*nohup kvnode.*\n", "", machines["2"].partition("\nbootstrap=")[0])
     follow(op, machines["1"] + send_files + "start_node 1 a ''")
     root.mkdir()

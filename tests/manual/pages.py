@@ -19,7 +19,6 @@ from tests.harness.source import ROOT
 
 FOR_DEVELOPERS = ("docs/contributing.md",)
 ON_HOSTS = (
-    "docs/three-machines.md",
     "docs/rotation.md",
     "docs/monitoring.md",
     "docs/deployment.md",
@@ -77,7 +76,7 @@ def pages(pattern: str) -> list[str]:
 
 def user_pages() -> list[str]:
     """The pages whose examples run on this machine."""
-    found = ["README.md", *pages("docs/*.md")]
+    found = ["README.md", *pages("docs/*.md"), "docs/internals/labs.md"]
     return [page for page in found if page not in (*FOR_DEVELOPERS, *ON_HOSTS)]
 
 

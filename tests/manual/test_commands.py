@@ -51,7 +51,7 @@ BLOCKS_ON_HOSTS = {
     "docs/monitoring.md": {"Scrape three machines"},
     "docs/deployment.md": {"systemd", "The image", "Compose", "Kubernetes", "Scale"},
 }
-"""The sections whose blocks tests/ops and tests/kube know. tests/hosts takes all of its page."""
+"""The sections whose blocks tests/ops and tests/kube know. tests/hosts takes the numbered ones."""
 
 
 class Command(NamedTuple):
@@ -179,5 +179,6 @@ def test_no_command_hides_from_the_tests_of_examples() -> None:
                 hidden += [f"{page}: {line}" for line in lines]
     for page, known in BLOCKS_ON_HOSTS.items():
         sections = re.split(r"(?m)^##+ ", read(page))
-        assert {text.partition("\n")[0] for text in sections if "```sh" in text} == known, page
+        titles = {text.partition("\n")[0] for text in sections if "```sh" in text}
+        assert {title for title in titles if not title[0].isdigit()} == known, page
     assert not hidden, hidden

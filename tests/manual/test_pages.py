@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 
 from kvctl import Client
+from kvctl.facts.diagnosis.causes import RULES
 from kvctl.facts.rules import HELP
 from kvnode import __version__
 from kvnode.config import Settings
@@ -19,6 +20,7 @@ from kvnode.shell.flags import FLAGS, option
 from kvnode.shell.monitoring.metrics import METRICS
 from tests.harness.source import ROOT
 from tests.manual.pages import (
+    FOR_DEVELOPERS,
     TUTORIAL,
     Example,
     commands,
@@ -46,6 +48,16 @@ def row_of(name: str, page: str) -> str:
     """The first row of a table whose first cell begins with this name."""
     found = re.search(rf"^\| `{re.escape(name)}[` ].*", read(page), re.MULTILINE)
     return found[0] if found else ""
+
+
+def symptoms(reporter: str) -> list[tuple[str, str]]:
+    """Each rule or alert of this reporter, with the anchor of the entry that has its row."""
+    found = []
+    for entry in read("docs/troubleshooting.md").split("\n### ")[1:]:
+        anchor = re.sub(r"[^\w -]", "", entry.partition("\n")[0].lower()).replace(" ", "-")
+        names = re.findall(rf"(?m)^\| {reporter} \*\*(.+?)\*\*", entry)
+        found += [(name, anchor) for name in names]
+    return sorted(found)
 
 
 def test_every_command_has_a_row_with_all_its_flags() -> None:
@@ -78,24 +90,36 @@ def test_every_flag_of_a_node_and_every_variable_is_told() -> None:
     assert [name for name in variables if f"`{name}`" not in read(page)] == []
 
 
-def test_every_rule_of_check_has_an_entry_in_the_runbook() -> None:
-    """And the runbook has no entry for a rule that is gone."""
+def test_every_rule_stands_under_one_symptom() -> None:
+    """Those of check and of diagnose, and none that is gone."""
     source = "".join(path.read_text() for path in ROOT.glob("kvctl/facts/*.py"))
     rules = {*HELP, *re.findall(r"\bFinding\(\s*\"([^\"]+)\"", source)}
-    runbook = read("docs/operations.md").partition("\n## Runbook\n")[2]
-    assert set(re.findall(r"^### (.+)", runbook, re.MULTILINE)) == rules
+    assert [name for name, _ in symptoms("check")] == sorted(rules)
+    assert [name for name, _ in symptoms("diagnose")] == sorted(rule.name for rule in RULES)
 
 
-def test_every_metric_and_every_alert_is_told() -> None:
-    """A row for each metric, and for each alert the entry that it names. And none that is gone."""
+def test_every_alert_links_to_its_one_symptom() -> None:
+    """And no entry names an alert that is gone."""
+    rules = read("deploy/prometheus/alerts.yml")
+    alerts = re.findall(r"alert: (\w+)", rules)
+    links = re.findall(r"runbook: .*/docs/troubleshooting.html#([\w-]+)", rules)
+    assert sorted(zip(alerts, links, strict=True)) == symptoms("alert")
+
+
+def test_every_metric_is_told() -> None:
+    """A row for each metric, and for none that is gone."""
     page = read("docs/monitoring.md")
     table = page.partition("\n## Metrics\n")[2].partition("\n| label of")[0]
     told = re.findall(r"`(\w+)`", " ".join(re.findall(r"(?m)^\| ([^|]+)", table)))
     assert sorted(told) == sorted(metric.name for metric in METRICS)
-    rules = read("deploy/prometheus/alerts.yml")
-    alerts = re.findall(r"alert: (\w+)", rules)
-    assert re.findall(r"(?m)^### (.+)", page.partition("\n## Alerts\n")[2]) == alerts
-    assert re.findall(r"runbook: .*/monitoring.html#(\w+)", rules) == [a.lower() for a in alerts]
+
+
+def test_only_the_upgrade_page_names_releases() -> None:
+    """A measurement names the version that it was taken on, and an image its tag."""
+    exempt = ("docs/upgrade.md", "docs/performance.md", *FOR_DEVELOPERS)
+    release = re.compile(r"(?<![\d.:])0\.\d+\.\d+(?!\.?\d)")
+    named = [page for page in pages("docs/*.md") if release.search(read(page))]
+    assert [page for page in named if page not in exempt] == []
 
 
 def test_every_method_of_the_client_is_told() -> None:

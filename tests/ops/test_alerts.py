@@ -142,7 +142,8 @@ def test_each_runbook_link_and_each_link_of_its_page_leads_to_a_heading(tmp_path
     write_manual(tmp_path)
     rules = RULES.read_text()
     links = re.findall(r'runbook: "{{ \$externalURL }}/user/docs/(\S+)"', rules)
-    assert links == [f"monitoring.html#{n.lower()}" for n in re.findall(r"alert: (\w+)", rules)]
-    links += re.findall(r'href="(\S+\.html#\S+)"', (tmp_path / "docs/monitoring.html").read_text())
+    assert len(links) == len(re.findall(r"alert: (\w+)", rules))
+    entries = (tmp_path / "docs/troubleshooting.html").read_text()
+    links += re.findall(r'href="(\S+\.html#\S+)"', entries)
     for page, anchor in (link.split("#") for link in links):
         assert f'id="{anchor}"' in (tmp_path / "docs" / page).read_text()

@@ -1,4 +1,4 @@
-"""docs/monitoring.md "Scrape three machines", on the cluster with keys of docs/three-machines.md."""
+"""docs/monitoring.md "Scrape three machines", on the cluster with keys of docs/deployment.md."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_from_the_pages_alone_prometheus_scrapes_and_alerts(site: Site) -> None:
     del op.env["KVCTL_KEY"]
     site.network.set_names({host.name: ip4(host.number) for host in hosts})
     (op.home / "deploy").symlink_to(ROOT / "deploy")
-    machines = sections(ROOT / "docs/three-machines.md")
+    machines = sections(ROOT / "docs/deployment.md")
     scrape, kill = blocks(ROOT / "docs/monitoring.md", "Scrape three machines")
 
     follow(op, machines["1"] + machines["2"] + machines["3"].partition("kvctl dashboard")[0])
@@ -80,9 +80,9 @@ def test_from_the_pages_alone_prometheus_scrapes_and_alerts(site: Site) -> None:
     assert 'alertname="KvnodeDown", alertstate="firing", instance="kv3:9101"' in follow(
         op, founders + kill.replace("start_node", note)
     )
-    link = "http://127.0.0.1:9090/user/docs/monitoring.html#kvnodedown"
+    link = "http://127.0.0.1:9090/user/docs/troubleshooting.html#a-node-is-down"
     assert f'"runbook":"{link}"' in (op.home / "alerts.json").read_text()
-    assert 'id="kvnodedown"' in op.sh(f"python -c '{OPEN}' {link}")
+    assert 'id="a-node-is-down"' in op.sh(f"python -c '{OPEN}' {link}")
     rules = ask(op)[1]
     assert [rule["health"] for rule in rules] == ["ok"] * RULES.count("alert:")
     follow(op, "watch_hosts kv1 kv2")

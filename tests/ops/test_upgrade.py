@@ -1,4 +1,4 @@
-"""docs/operations.md "Upgrade", with real processes of builds whose wire differs."""
+"""docs/upgrade.md, with real processes of builds whose wire differs."""
 
 from __future__ import annotations
 

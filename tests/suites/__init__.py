@@ -7,5 +7,5 @@
     pymemcache_py.py   the integration tests of pymemcache
     cluster_clients.py ioredis (`ioredis.js`), redis-py and redis-benchmark while nodes die, join and leave
 
-docs/redis.md and docs/memcached.md have the figures, and what fails and why.
+docs/internals/suites.md has the figures, and what fails and why.
 """

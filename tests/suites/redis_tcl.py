@@ -58,7 +58,7 @@ DECLARED = {
     "a counter that Redis 6 lacks": r"Loading from legacy .*v6\.2.*entries-read",
     "the size of a pair": r"max_pair_bytes",
 }
-"""The kinds of failures that docs/redis.md declares -> what their names and messages match."""
+"""The kinds of failures that docs/internals/suites.md declares -> what their names and messages match."""
 CLOSE_WAITERS = rb"""
 rename test plain_test
 proc test {args} {

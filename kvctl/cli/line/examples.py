@@ -447,7 +447,7 @@ EXAMPLES = {
     "learn": """
         kvctl learn                                 # lists the labs
         kvctl learn quorums
-        kvctl learn mine.toml --check               # a lab of your own: see docs/labs.md
+        kvctl learn mine.toml --check               # a lab of your own: see docs/internals/labs.md
     """,
     "demo": """
         kvctl demo                                  # lists the demos

@@ -47,7 +47,7 @@ class CacheOperator:
     def must_know(self, node: NodeId) -> bool:
         """Whether the memcached port of a node has to serve the cache by now.
 
-        A running member that was not reached has until the end of its lease (docs/caches.md).
+        A running member that was not reached has until the end of its lease (docs/memcached.md).
         """
         if self._world.now_ms > self._leases_end_ms:
             return True

@@ -174,7 +174,7 @@ class GroupPlan:
     def second_act(self, begins: int, *, creates: bool) -> None:
         """Plan clients that come while the group is restored, and afterwards.
 
-        creates: whether some make keys. Then none moves a value: see docs/backups.md "Limits".
+        creates: whether some make keys. Then none moves a value: see docs/backups.md "Limits of backups".
         """
         rng = self._rng
         for _ in range(8):

@@ -209,7 +209,7 @@ class SizeClient:
         self._send(node, commands, on_replies)
 
     def _awaits_upgrade(self, error: ErrorReply) -> bool:
-        """Nobody can publish beside a member of an early release: docs/notifications.md "Pub/sub"."""
+        """Nobody can publish beside a member of an early release: docs/redis.md "Pub/sub"."""
         return upgrades(self._case) and "notifications need member protocol" in error.text
 
     def conclude(self, outcomes: Counter[str]) -> Iterator[Violation]:

@@ -141,7 +141,7 @@ def test_the_shipped_labs_are_listed_and_packaged(capsys: pytest.CaptureFixture[
 
 def test_the_manual_has_every_lab_and_fact_and_an_example_that_reads(tmp_path: Path) -> None:
     """A teacher can copy it."""
-    manual = (ROOT / "docs/labs.md").read_text()
+    manual = (ROOT / "docs/labs.md").read_text() + (ROOT / "docs/internals/labs.md").read_text()
     assert [name for name in labs.COURSE if f"`{name}`" not in manual] == []
     assert [name for name in FACTS if not re.search(rf"`\{{{name}[ }}]", manual)] == []
     (tmp_path / "a.toml").write_text(manual.split("```toml\n")[1].partition("```")[0])

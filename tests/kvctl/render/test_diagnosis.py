@@ -297,9 +297,10 @@ def test_a_short_incident_is_found_behind_its_summary():
 
 
 def test_the_manual_lists_the_rules_in_their_order():
-    table = (ROOT / "docs/diagnosis.md").read_text().partition("## Rules")[2]
+    page = (ROOT / "docs/troubleshooting.md").read_text()
+    order = page.partition("The rules rank in this order:")[2].partition("\n\n")[0]
     names = [rule.name for rule in RULES]
-    assert re.findall(r"(?m)^\| `(.+?)`", table) == names
+    assert re.findall(r"`(.+?)`", order) == names
     for place, rule in enumerate(RULES):
         assert set(rule.explained_by) <= set(names[:place])
 
