@@ -323,3 +323,12 @@ def test_a_scan_names_a_loss_instead_of_leaving_out_items(consistent):
     table.world.restart("n1")
     table.world.run(1_000)
     assert "n1 has lost the only copy" in str(table.call("Scan", ConsistentRead=consistent).reply)
+
+
+def test_a_write_with_an_index_is_one_commit_in_one_round():
+    table = SimTable("pk:S", index("by_colour", "colour:S"))
+    counters = table.world.node("n1").local.counters
+    table.ok("PutItem", Item=typed(pk="a", colour="red"))
+    before = counters["transactions_in_one_round"], counters["strong_writes"]
+    table.ok("PutItem", Item=typed(pk="a", colour="blue"))
+    assert (counters["transactions_in_one_round"] - 1, counters["strong_writes"]) == before

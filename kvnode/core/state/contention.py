@@ -17,6 +17,8 @@ class ContendedKey(Struct, gc=False):
     until: Millis
     users: dict[NodeId, Millis] = {}
     """At a leader: node -> when a transaction of its clients last had to lock the key."""
+    with_others: bool = False
+    """Whether a script or a transaction on several keys has used it here."""
 
 
 class Contention:

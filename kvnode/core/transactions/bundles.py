@@ -43,7 +43,7 @@ class Bundles:
         if key in self._waiting:
             return self._waiting[key].append(command)
         self._waiting[key] = deque([command])
-        return self._begin(key)
+        return self._local.outbox.soon(self._begin, key)  # with the others of this turn
 
     def _begin(self, key: bytes) -> None:
         waiting = self._waiting[key]

@@ -88,10 +88,9 @@ class Forwarding:
         local = self._local
         if not pending.may_forward or local.protocol < FORWARDING_PROTOCOL:
             return None
-        keys, routes = pending.keys, local.routes
+        keys = pending.keys
         if (contended and keys) or not local.contention.keys.keys().isdisjoint(keys):
-            owners = routes.owners[routes.partition(keys[0])]
-            leader = self._leader(owners if _have_one_tag(keys) else routes.members)
+            leader = self._leader(self._candidates(pending))
         elif owners := self._owners_for_one_round(keys):
             leader = self._leader(owners)
         else:
@@ -126,6 +125,18 @@ class Forwarding:
         local.counters["transactions_forwarded"] += 1
         local.outbox.send(leader, message)
         return True
+
+    def _candidates(self, pending: Pending) -> Iterable[NodeId]:
+        """Who may lead a contended transaction. Owners commit in one round, but a key that is used together
+        with those of other owners has to go where they go.
+        """
+        keys, routes = pending.keys, self._local.routes
+        with_others = pending.has_scripts or len(keys) > 1
+        for contended in filter(None, map(self._local.contention.keys.get, keys)):
+            with_others = contended.with_others = with_others or contended.with_others
+        if with_others and not _have_one_tag(keys):
+            return routes.members
+        return routes.owners[routes.partition(keys[0])]
 
     def _owners_for_one_round(self, keys: list[bytes]) -> tuple[NodeId, ...]:
         """The owners of a hash tag or a large collection, if they are three others, and all are well."""
