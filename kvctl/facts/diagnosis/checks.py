@@ -111,7 +111,7 @@ def _failed(
     timeline: Timeline, rule: str, check: PastCheck, holds: Callable[[NodeSample], bool]
 ) -> Iterator[Incident]:
     for episode in _episodes(timeline, holds):
-        text = f"the rule '{rule}' of kvctl check did not hold for {span(episode.length_ms)}"
+        text = f"the check's rule '{rule}' did not hold for {span(episode.length_ms)}"
         yield Incident(
             episode=episode,
             subjects=tuple(map(show, episode.nodes)),
