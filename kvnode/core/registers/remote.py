@@ -14,7 +14,8 @@ from kvnode import config
 from kvnode.core.registers.round import Round, refuse
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Error, Get, Put
-from kvnode.protocol.transactions import FORWARDING_PROTOCOL, INTENT_WRITES, KEY_LOCKED, SWAP
+from kvnode.protocol.redis.databases import TABLES_HEADER
+from kvnode.protocol.transactions import FORWARDING_PROTOCOL, HOLD, INTENT_WRITES, KEY_LOCKED, SWAP
 from kvnode.protocol.types import STRONG, Address, Millis, NodeId
 
 Forward = Callable[[Address, Get | Put, Collection[NodeId]], None]
@@ -37,6 +38,10 @@ class RemoteWrites:
             return False
         local = self._local
         if put.key in self._contended:
+            if put.function == HOLD and put.key < TABLES_HEADER:
+                local.contention.mark(
+                    put.key, local.now
+                )  # a forwarded hold would meet its locks elsewhere
             # The other nodes are about to leave the key to the leader of its transactions.
             of_queue = put.function == SWAP or put.function in INTENT_WRITES
             led = local.protocol >= FORWARDING_PROTOCOL and put.key in local.contention.keys

@@ -23,3 +23,8 @@ def test_requests_leave_their_rack_only_for_a_majority():
         assert means[name] < 5, name
     for name in ("get, r=default", "put, w=default", "Redis GET"):
         assert 40 < means[name] < 50, name
+
+
+def test_no_worker_of_a_queue_fails_when_the_node_that_commits_for_it_pauses():
+    (waits,) = beside_fault(1, 5, "paused", for_ms=2_500, after_ms=100, queue_beside="n1").values()
+    assert not waits.failures
