@@ -108,6 +108,9 @@ class Link:
 
     def close(self) -> None:
         """Close both sockets."""
+        # With too many unread events ZeroMQ's thread waits, and holds the lock that the next call needs.
+        while self.monitor.poll(0):
+            self.monitor.recv_multipart()
         self.socket.disable_monitor()
         self.socket.close(0)
 

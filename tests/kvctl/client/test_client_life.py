@@ -310,3 +310,24 @@ def test_a_program_ends_that_has_not_closed_its_client(node: SmallNode, script: 
         check=False,
     )
     assert (ran.returncode, ran.stderr) == (0, b"")
+
+
+IDLE_BESIDE_A_BROKEN_NODE = """
+import socket, zmq
+from kvctl.client.links import Link
+server = socket.create_server(("127.0.0.1", 0))
+dealer = zmq.Context().socket(zmq.DEALER)
+dealer.reconnect_ivl = 1
+link = Link("127.0.0.1:%d" % server.getsockname()[1], dealer, 0, None)
+server.accept()[0].close()
+server.settimeout(0.5)
+try:
+    while True:
+        server.accept()[0].close()
+except TimeoutError:  # it dials no more, because nobody has read its events
+    link.close()
+"""
+
+
+def test_a_client_that_was_idle_while_its_node_kept_failing_can_be_closed():
+    subprocess.run([sys.executable, "-c", IDLE_BESIDE_A_BROKEN_NODE], check=True, timeout=60)
