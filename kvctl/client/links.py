@@ -109,7 +109,7 @@ class Link:
     def close(self) -> None:
         """Close both sockets."""
         # With too many unread events ZeroMQ's thread waits, and holds the lock that the next call needs.
-        while self.monitor.poll(0):
+        while _get(self.monitor, EVENTS) & POLLIN:
             self.monitor.recv_multipart()
         self.socket.disable_monitor()
         self.socket.close(0)
