@@ -123,7 +123,8 @@ class Story:
         ) as store:
             records = {row.key: row.held.blob for row in everything(store, page=500)}
             records |= {
-                key: decode_register(kept).value for key, kept in store.registers(b"", b"", 9_999)
+                key: decode_register(kept).value
+                for key, kept in store.scan_registers(b"", b"", 9_999)
             }
             found = {
                 (k, v.value)

@@ -43,7 +43,7 @@ def contents(path: Path, engine: str) -> tuple[object, ...]:
     with closing(open_engine(engine, path, "n1", "fsync", Settings())) as store:
         records = [(row.key, row.held.blob) for row in store.scan(b"", b"", 100)]
         hints = {of: hint.held.blob for of, hint in store.hints().items()}
-        return records, store.registers(b"", b"", 100), hints, store.stats().keys
+        return records, list(store.scan_registers(b"", b"", 100)), hints, store.stats().keys
 
 
 @pytest.mark.parametrize("engine", ["sqlite", "rocksdb"])

@@ -69,7 +69,7 @@ def test_an_upgrade_does_not_repeat_the_drops_that_format_4_has_flushed(tmp_path
     )
     for _ in range(2):
         with opening(tmp_path) as engine:
-            assert list(dict(engine.registers(b"", b"", 9))) == [b"imported", b"new2", b"new3"]
+            assert list(dict(engine.scan_registers(b"", b"", 9))) == [b"imported", b"new2", b"new3"]
 
 
 def test_a_flush_needs_999_variables_and_no_temporary_folder(tmp_path):

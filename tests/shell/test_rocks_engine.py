@@ -110,7 +110,7 @@ def test_a_register_and_a_record_of_one_key_are_dropped_apart(tmp_path: Path) ->
             for leaf in engine.register_leaves(0, sys.maxsize)
             for row in engine.registers_in(leaf)
         ]
-        assert engine.registers(b"", b"", 9) == found == [(b"a", vote)]
+        assert list(engine.scan_registers(b"", b"", 9)) == found == [(b"a", vote)]
         assert engine.stats().keys == 2
         assert_tree_is_exact(engine, [b"a", b"b"], "dropped apart")
 

@@ -176,7 +176,7 @@ class EngineMachine(RuleBasedStateMachine):
             Stored(k, self.model[k]) for k in expected
         ]
         expected = [k for k in sorted(self.registers) if k > after and k.startswith(prefix)][:limit]
-        assert self.engine.registers(after, prefix, limit) == [
+        assert list(self.engine.scan_registers(after, prefix, limit)) == [
             (k, self.registers[k]) for k in expected
         ]
 

@@ -45,9 +45,9 @@ def test_a_register_is_no_version_of_its_key(name: str, tmp_path: Path) -> None:
     a, b, c = registers(a=b"4", b=b"2", c=None).registers.values()
 
     assert (engine.register(b"a"), engine.register(b"b")) == (a, b)
-    assert engine.registers(b"", b"", 2) == [(b"a", a), (b"b", b)]
-    assert engine.registers(b"b", b"", 2) == [(b"c", c)]
-    assert engine.registers(b"", b"b", 2) == [(b"b", b)]
+    assert list(engine.scan_registers(b"", b"", 2)) == [(b"a", a), (b"b", b)]
+    assert list(engine.scan_registers(b"b", b"", 2)) == [(b"c", c)]
+    assert list(engine.scan_registers(b"", b"b", 2)) == [(b"b", b)]
     assert engine.registers_in(leaf_of(b"a")) == [(b"a", a)]
     assert [row.key for row in everything(engine)] == [b"a"]
     assert (engine.stats().keys, engine.stats().value_bytes) == (3, 6)
@@ -69,7 +69,11 @@ def test_a_reaped_register_is_gone_and_a_promise_changes_no_tree(name: str, tmp_
 
     engine.submit(3, {}, Aside({}, {}, {b"a": b""}))
     assert engine.tree.hash(Span(0, LEAVES)) == NOTHING
-    assert (engine.register(b"a"), engine.registers(b"", b"", 9), engine.stats().keys) == (
+    assert (
+        engine.register(b"a"),
+        list(engine.scan_registers(b"", b"", 9)),
+        engine.stats().keys,
+    ) == (
         b"",
         [],
         0,
@@ -96,7 +100,7 @@ def test_a_register_is_there_after_a_crash(settings: Settings, tmp_path: Path) -
 
     for _ in range(2):
         with opening(tmp_path / "crashed", settings) as engine:
-            assert engine.registers(b"", b"", 100) == sorted(kept.items())
+            assert list(engine.scan_registers(b"", b"", 100)) == sorted(kept.items())
             assert all(engine.register(key) == kept.get(key, b"") for key in (*kept, b"k6"))
             assert engine.stats().keys == 6
             assert_tree_is_exact(engine, kept, "registers")
@@ -117,7 +121,7 @@ def test_a_damaged_register_is_never_read(tmp_path: Path) -> None:
     with opening(tmp_path / "n1") as engine:
         with pytest.raises(Unreadable):
             engine.register(b"a")
-        assert engine.registers(b"", b"", 10) == [
+        assert list(engine.scan_registers(b"", b"", 10)) == [
             (b"a", None),
             (b"b", registers(b=b"two").registers[b"b"]),
         ]

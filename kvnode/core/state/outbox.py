@@ -458,6 +458,6 @@ class Outbox:
 
 def _any(store: Store) -> bool:
     try:
-        return bool(store.registers(b"", b"", 1))
+        return any(store.scan_registers(b"", b"", 1))
     except Unreadable:
         return True

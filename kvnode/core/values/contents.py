@@ -131,18 +131,12 @@ class Contents:
         kept, damaged = self.kept_registers, self.damaged_registers
         return [None if key in damaged else kept.get(key, b"") for key in keys]
 
-    def registers(
-        self, after: bytes, prefix: bytes, limit: int
-    ) -> list[tuple[bytes, bytes | None]]:
-        """Up to `limit` registers above `after` whose key starts with `prefix`, in byte order."""
-        keys = self._register_order.page(after, prefix, limit)
-        return [(key, self._register_or_none(key)) for key in keys]
-
     def scan_registers(
         self, after: bytes, prefix: bytes, limit: int
     ) -> Iterable[tuple[bytes, bytes | None]]:
-        """The same: nothing has to be read."""
-        return self.registers(after, prefix, limit)
+        """Up to `limit` registers above `after` whose key starts with `prefix`, in byte order."""
+        keys = self._register_order.page(after, prefix, limit)
+        return [(key, self._register_or_none(key)) for key in keys]
 
     def rows_between(self, span: KeySpan, limit: int, *, registers: bool) -> RowPage:
         """The first `limit` records or registers of a span."""

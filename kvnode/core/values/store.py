@@ -166,20 +166,14 @@ class Store(Protocol):
         """The `register` of each key; None for a damaged one."""
         ...
 
-    def registers(
-        self, after: bytes, prefix: bytes, limit: int
-    ) -> list[tuple[bytes, bytes | None]]:
-        """Up to `limit` registers of keys above `after` that start with `prefix`, in byte order;
-        None for a damaged one.
-
-        Raises `Unreadable` if not even the keys can be read.
-        """
-        ...
-
     def scan_registers(
         self, after: bytes, prefix: bytes, limit: int
     ) -> Iterable[tuple[bytes, bytes | None]]:
-        """The same, read as the caller takes them, which must be within the same turn."""
+        """Up to `limit` registers of keys above `after` that start with `prefix`, in byte order;
+        None for a damaged one. They are read as those of `scan` are.
+
+        Raises `Unreadable` if not even the keys can be read.
+        """
         ...
 
     def due_keys(

@@ -27,7 +27,7 @@ def escape_keys(engine: Engine) -> bool:
         return False
     try:
         records = {row.key: row.held for row in engine.scan(BELOW_MARK, MARK, sys.maxsize >> 1)}
-        found = engine.registers(BELOW_MARK, MARK, sys.maxsize >> 1)
+        found = list(engine.scan_registers(BELOW_MARK, MARK, sys.maxsize >> 1))
     except Unreadable as error:
         raise StoreFailed(DAMAGED) from error
     registers = {key: register for key, register in found if register is not None}

@@ -387,20 +387,14 @@ class SqliteEngine:
         self._flusher.served = True
         return self._layers.registers_of(keys)
 
-    def registers(
+    def scan_registers(
         self, after: bytes, prefix: bytes, limit: int
-    ) -> list[tuple[bytes, bytes | None]]:
+    ) -> Iterable[tuple[bytes, bytes | None]]:
         """Up to `limit` registers above `after` whose key starts with `prefix`; None for a damaged
         one.
 
         Raises `Unreadable` when not even the keys can be told.
         """
-        return list(self._layers.scan_registers(after, prefix, limit))
-
-    def scan_registers(
-        self, after: bytes, prefix: bytes, limit: int
-    ) -> Iterable[tuple[bytes, bytes | None]]:
-        """The same, read as the caller takes them."""
         return self._layers.scan_registers(after, prefix, limit)
 
     def rows_between(self, span: KeySpan, limit: int, *, registers: bool) -> RowPage:

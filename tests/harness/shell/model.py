@@ -63,7 +63,7 @@ def as_held(blob):
 
 def read_state(engine):
     state = {("record", row.key): row.held.blob for row in engine.scan(b"", b"", 10**6)}
-    state |= {("register", key): row for key, row in engine.registers(b"", b"", 10**6)}
+    state |= {("register", key): row for key, row in engine.scan_registers(b"", b"", 10**6)}
     state |= {("hint", key): hint.held.blob for (_, key), hint in engine.hints().items()}
     return state | {("fact", name): engine.fact(name) for name in FACTS if engine.fact(name)}
 

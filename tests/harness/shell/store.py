@@ -54,7 +54,7 @@ def assert_tree_is_exact(engine: Engine, ever: Iterable[bytes], what: str) -> No
     tree = HashTree()
     for row in rows:
         tree.change(row.key, b"", row.held.digest)
-    for key, register in engine.registers(b"", b"", 10_000):
+    for key, register in engine.scan_registers(b"", b"", 10_000):
         tree.change(key, b"", weigh(register).mark)
     wrong = [slot for slot in range(SLOTS) if engine.tree.page(slot) != tree.page(slot)]
     assert not wrong, f"{what}: the leaves of slots {wrong} are wrong"

@@ -40,7 +40,9 @@ def opening(name, path, settings=SMALL):
 def contents(engine):
     """All that can be seen of a store."""
     records = [(row.key, row.held.blob) for row in everything(engine, page=50)]
-    registers = [(key, decode_register(kept)) for key, kept in engine.registers(b"", b"", 9_999)]
+    registers = [
+        (key, decode_register(kept)) for key, kept in engine.scan_registers(b"", b"", 9_999)
+    ]
     stats = engine.stats()
     assert stats.counters.get("registers", len(registers)) == len(registers)
     return records, registers, engine.tree.hash(Span(0, LEAVES)), stats.keys, stats.value_bytes
