@@ -6,7 +6,7 @@ the node answers. So the same code runs on real machines and in the simulator (`
 
     node.py        the door: `begin`, `receive` once a message, `end`. Start reading here
     driver.py      runs one turn after another, on real and on simulated disks and wires
-    mechanisms.py  the register of mechanisms: their timers, lost peers and invariants
+    mechanisms.py  the register of mechanisms: their messages, ring changes, timers and invariants
     admission/     the checks that a request passes before any mechanism acts on it
     reception.py   hands each get and put to the mechanism that serves it
     keyspace.py    what becomes of a request whose mode is not that of its key

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kvnode.core.state.local import Local
+from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.values.damage import LOST_LEAVES, MARKED_RESTORED, decode_leaves, encode_leaves
 from kvnode.core.values.leafsets import LeafSet
 
@@ -60,7 +61,8 @@ class Losses:
     def _unrecovered(self) -> LeafSet:
         return decode_leaves(self._local.outbox.fact(LOST_LEAVES))
 
-    def on_ring(self) -> None:
+    @ring_hook(RingStage.SETTLED)
+    def on_ring(self, change: RingChange) -> None:
         """A move that had copied a partition before its loss may have given it another owner."""
         if any(not self._is_only_owner(partition) for partition in self._local.standing.incomplete):
             self.lose({})

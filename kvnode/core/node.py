@@ -34,10 +34,10 @@ from kvnode.core.liveness.tenures import HISTORY, Tenures
 from kvnode.core.losses import Losses
 from kvnode.core.mechanisms import Mechanisms
 from kvnode.core.notifications.wiring import Notifications
-from kvnode.core.operations.backups import backup_rows
 from kvnode.core.operations.explain import held_of_key, state_of
 from kvnode.core.operations.faultdesk import Breakable, FaultDesk
 from kvnode.core.operations.observer import Observer, Vitals
+from kvnode.core.operations.restore import Restorer
 from kvnode.core.operations.snapshot import OpenSnapshots
 from kvnode.core.reception import Reception
 from kvnode.core.registers.wiring import Registering
@@ -46,20 +46,17 @@ from kvnode.core.rerouting import Rerouting
 from kvnode.core.shaping import Shaping
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.deadlines import NO_TIMER
-from kvnode.core.state.dispatch import Handler, from_client, from_node, table
+from kvnode.core.state.dispatch import Handler, table
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Turn
-from kvnode.core.state.routes import Routes
 from kvnode.core.tasks.api import MakeService
 from kvnode.core.topology.addresses import starts_displaced
 from kvnode.core.topology.gate import GATED, OF_STRANGERS
 from kvnode.core.transfer.wiring import Transfers
 from kvnode.core.values.hashtree import span_of
 from kvnode.protocol import messages as m
-from kvnode.protocol.activity import AskActivity, AskHotKeys
 from kvnode.protocol.counts import DOOR_PREFIX
-from kvnode.protocol.history import AskHistory, Probe, ProbeReply
-from kvnode.protocol.requests import ReportDeletion
+from kvnode.protocol.history import Probe, ProbeReply
 from kvnode.protocol.ring import Member, Partition, Ring
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
 
@@ -100,6 +97,7 @@ class Node:
         self._next_slow: Millis = 0.0
         self._stirred = False
         """Whether the last turn said anything but heartbeats: something may be under way."""
+        self._mechanisms = Mechanisms()
         self._judge = Judge(local)
         self._losses = Losses(local, self._on_store_lost)
         self._table_health = local.store.health
@@ -127,19 +125,18 @@ class Node:
         )
         self._wire_operations(vitals, breakable)
         self._starting = Starting(local, self.membership.votes)
-        self._mechanisms = self._register()
-        self._from_client = self._client_table()
-        self._from_node = self._served = self._judge.over(self._node_table())
+        self._register(self._mechanisms)
+        self._from_client = table(*self._mechanisms.client_rows)
+        self._from_node = self._served = self._judge.over(table(*self._mechanisms.node_rows))
 
     # ---- who needs whom --------------------------------------------------------------------
     #
     # A mechanism gets what it needs of others when it is made. Where two need each other, the first
     # one gets a function that looks the second one up when it is called.
 
-    def _register(self) -> Mechanisms:
+    def _register(self, every: Mechanisms) -> None:
         """All mechanisms, in the order of their ticks."""
         local, registering = self._local, self._registering
-        every = Mechanisms()
         every.add(local.peers, self.admission.overload, self._glances, self._reader, quick=True)
         every.add(registering.staging, quick=True)
         every.add(self._writer, self._forwarder, local.members, self._proposer, quick=True)
@@ -155,7 +152,8 @@ class Node:
         every.add(self._declarations, self.admission.held)
         queue = self._reception.transactions.queue
         every.add(queue, queue.forwarding)
-        return every
+        every.add(local.questions, self._requesting.replica, self._requesting.scanner)
+        every.add(self._rerouting, self._losses, self.fault_desk, self._restorer)
 
     def _wire_requests(self) -> None:
         self._requesting = requesting = Requesting(
@@ -168,7 +166,6 @@ class Node:
         )
         self._reader, self._writer = requesting.reader, requesting.writer
         self._write_back, self._forwarder = requesting.write_back, requesting.forwarder
-        self._replica, self._scanner = requesting.replica, requesting.scanner
         self._healer = requesting.healer
         self.transfers = Transfers(
             self._local,
@@ -229,7 +226,7 @@ class Node:
         self._whole_values = self._reception.transactions.whole_values
 
     def _wire_healing(self) -> None:
-        self._healing = healing = Healing(
+        healing = Healing(
             self._local,
             self.differing,
             heal=self._healer.heal,
@@ -262,7 +259,7 @@ class Node:
             unchecked=self._tenures.unchecked,
             heard=self._tenures.heard_by,
             on_doubt=self._judge.drop,
-            rerouted=self._on_ring,
+            rerouted=self._mechanisms.on_ring,
             replay=self.receive,
             on_superseded=self._tenures.on_superseded,
         )
@@ -273,15 +270,13 @@ class Node:
             shaping=self.shaping,
             registering=self._registering,
             recovery=self._recovery,
-            healing=self._healing,
-            hints=self.hints,
-            requesting=self._requesting,
+            forwarder=self._forwarder,
         )
 
     def _wire_operations(self, vitals: Vitals, breakable: Breakable | None) -> None:
         self.fault_desk: FaultDesk = FaultDesk(self._local, breakable, self._on_faults)
         self.snapshots = OpenSnapshots(self._local, self.hints.kept.copies)
-        self._backup_rows = backup_rows(self._local, self.snapshots, lambda: vitals().live_rows)
+        self._restorer = Restorer(self._local, lambda: vitals().live_rows)
         self._observer = Observer(
             self._local,
             vitals,
@@ -291,90 +286,11 @@ class Node:
             why_register=self._registering.reaper.why,
         )
 
-    # ---- who acts on what ------------------------------------------------------------------
-
-    def _client_table(self) -> dict[type, Handler]:
-        """What a client may say, and who acts on it."""
-        return table(
-            from_client(m.Get, self._reception.on_get),
-            from_client(m.Put, self._reception.on_put),
-            from_client(m.Transact, self._reception.transactions.on_transact),
-            from_client(m.Hello, self._observer.on_hello),
-            from_client(m.Scan, self._scanner.on_scan),
-            from_client(m.Explain, self._observer.on_explain),
-            from_client(m.Status, self._observer.on_status),
-            from_client(AskHotKeys, self._observer.on_activity),
-            from_client(AskActivity, self._observer.on_activity),
-            from_client(AskHistory, self._observer.on_history),
-            from_client(m.Events, self._observer.on_events),
-            from_client(ReportDeletion, self._observer.on_report_deletion),
-            from_client(m.DeliverHints, self.hints.on_deliver),
-            from_client(m.DropHints, self.hints.on_drop),
-            from_client(m.ThrottleHints, self.hints.on_throttle),
-            from_client(m.RunRepair, self.rounds.on_run),
-            from_client(m.PauseRepair, self.rounds.on_pause),
-            from_client(m.RunScrub, self._scrubber.on_run),
-            from_client(m.WaiveVotes, self._registering.rejoin.on_waive),
-            from_client(m.SetFault, self.fault_desk.on_order),
-            from_client(m.HealFault, self.fault_desk.on_order),
-            from_client(m.ListFaults, self.fault_desk.on_order),
-            *self.shaping.rows_for_clients(),
-            *self._backup_rows,
-            *self._declarations.rows_for_clients(),
-            *self._notifications.rows_for_clients(),
-            *(row for service in self.services for row in service.rows_for_clients()),
-        )
+    # ---- the door --------------------------------------------------------------------------
 
     def intercept(self, kind: type, wrapper: Callable[[Handler, Address, Any], None]) -> None:
         """Give clients' messages of one kind to `wrapper`, which must pass them on to their handler."""
         self._from_client[kind] = partial(wrapper, self._from_client[kind])
-
-    def _node_table(self) -> dict[type, Handler]:
-        """What a member may say, and who acts on it."""
-        questions, members = self._local.questions, self._local.members
-        return table(
-            from_node(m.Get, self._reception.on_get),
-            from_node(m.Put, self._reception.on_put),
-            from_node(m.Glance, self._glances.on_glance),
-            from_node(m.Glanced, self._glances.on_glanced),
-            from_node(m.ReadReplica, self._replica.on_read_replica),
-            from_node(m.ReplicaSame, self._reader.on_replica_same),
-            from_node(m.ReplicaRead, questions.route(m.ReplicaRead)),
-            from_node(m.WriteReplica, self._replica.on_write_replica),
-            from_node(m.WriteBatch, self._replica.on_write_batch),
-            from_node(m.BatchAnswer, questions.route(m.BatchAnswer)),
-            from_node(m.ReplicaWritten, questions.tell_written),
-            from_node(m.ReplicaRefused, questions.route(m.ReplicaRefused)),
-            from_node(m.Got, self._reception.on_answer),
-            from_node(m.Written, self._reception.on_answer),
-            from_node(m.Failed, self._reception.on_answer),
-            from_node(m.ScanReplica, self._replica.on_scan_replica),
-            from_node(m.ReplicaScanned, members.on_answer),
-            from_node(m.Report, self._observer.on_report),
-            from_node(m.Reported, members.on_answer),
-            from_node(m.ExplainReplica, self._observer.on_explain_replica),
-            from_node(m.ReplicaExplained, members.on_answer),
-            from_node(Probe, self._observer.on_probe),
-            from_node(ProbeReply, self._observer.on_probe_reply),
-            from_node(m.Beat, self.membership.on_beat),
-            from_node(m.Gossip, self.membership.on_gossip),
-            from_node(m.AskDisk, self._tenures.on_ask_disk),
-            from_node(m.DiskRemembered, self._tenures.on_disk_remembered),
-            from_node(m.KeepHint, self.hints.on_keep_hint),
-            from_node(m.HintKept, self._writer.on_hint_kept),
-            from_node(m.ReadHint, self.hints.on_read_hint),
-            from_node(m.Stale, self._rerouting.on_stale),
-            *self._declarations.rows_for_nodes(),
-            *self._reception.transactions.queue.forwarding.rows_for_nodes(),
-            *self._healing.rows(),
-            *self.transfers.rows(),
-            *self._registering.rows(),
-            *self._notifications.rows_for_nodes(),
-            *(row for service in self.services for row in service.rows_for_nodes()),
-            *self.shaping.rows_for_nodes(),
-        )
-
-    # ---- the door --------------------------------------------------------------------------
 
     @property
     def id(self) -> NodeId:
@@ -634,11 +550,6 @@ class Node:
 
     # ---- where mechanisms know what another one needs --------------------------------------
 
-    def _on_ring(self, before: Routes, changed: frozenset[int]) -> None:
-        self._rerouting.on_ring(before, changed)
-        self._notifications.on_ring(before)
-        self._losses.on_ring()
-
     def _on_declared(self) -> None:
         for sender, request in self.admission.held.release():
             self.receive(sender, (request,))
@@ -675,7 +586,7 @@ class Node:
             return self._on_lost()
         if not partitions.isdisjoint(self._local.routes.taking):
             self.shaping.taking.on_lost()
-        self._registering.rejoin.on_rows_lost(self._recovery.on_ring(partitions))
+        self._registering.rejoin.on_rows_lost(self._recovery.mark_unproven(partitions))
         return self.snapshots.on_lost()
 
     def _waive(self, silent: frozenset[NodeId]) -> set[int]:

@@ -25,6 +25,7 @@ from kvnode.core.keyspace import Keyspace
 from kvnode.core.registers.wiring import Registering
 from kvnode.core.requests.glances import Glances
 from kvnode.core.requests.wiring import Requesting
+from kvnode.core.state.dispatch import Handled, from_client, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Publishes
 from kvnode.core.tasks.scheduler import Tasks
@@ -85,6 +86,24 @@ class Reception:
         )
         self._overload = Overload(local, self._writer, awaited)
         self.admission = Admission(local, self._overload, begin=self.on_put, forward=self._forward)
+
+    def rows_for_clients(self) -> tuple[Handled, ...]:
+        """The messages of clients, and their handlers."""
+        return (
+            from_client(Get, self.on_get),
+            from_client(Put, self.on_put),
+            from_client(Transact, self.transactions.on_transact),
+        )
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (
+            from_node(Get, self.on_get),
+            from_node(Put, self.on_put),
+            from_node(Got, self.on_answer),
+            from_node(Written, self.on_answer),
+            from_node(Failed, self.on_answer),
+        )
 
     def _take_gets(self, sender: Address, messages: Sequence[Any]) -> Sequence[Any]:
         gets = [message for message in messages if type(message) is Get]

@@ -15,13 +15,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from kvnode.core.healing.hints import Hints
-from kvnode.core.healing.wiring import Healing
 from kvnode.core.liveness.recovery import Recovery
 from kvnode.core.registers.wiring import Registering
-from kvnode.core.requests.wiring import Requesting
+from kvnode.core.requests.forwarder import Forwarder
 from kvnode.core.shaping import Shaping
+from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
+from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.state.routes import Routes
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import Address, NodeId
@@ -30,7 +30,7 @@ Ask = Callable[[Address, m.Get | m.Put | m.Scan], object]
 
 
 class Rerouting:
-    """Everything of one node that knows owners."""
+    """Decides where a node counts in a new ring, and begins requests again."""
 
     def __init__(
         self,
@@ -40,9 +40,7 @@ class Rerouting:
         shaping: Shaping,
         registering: Registering,
         recovery: Recovery,
-        healing: Healing,
-        hints: Hints,
-        requesting: Requesting,
+        forwarder: Forwarder,
     ) -> None:
         """ask: acts on a request as if its client had just sent it."""
         self._local = local
@@ -50,31 +48,30 @@ class Rerouting:
         self._shaping = shaping
         self._registering = registering
         self._recovery = recovery
-        self._hints = hints
-        self._exchanges, self._reaper = healing.exchanges, healing.reaper
-        self._reader, self._writer = requesting.reader, requesting.writer
-        self._write_back, self._forwarder = requesting.write_back, requesting.forwarder
+        self._forwarder = forwarder
 
-    def on_ring(self, before: Routes, changed: frozenset[int]) -> None:
-        """This node has another ring. changed: partitions with other owners or moves."""
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (from_node(m.Stale, self.on_stale),)
+
+    @ring_hook(RingStage.VOTES)
+    def on_ring(self, change: RingChange) -> None:
+        """Stop counting and voting in the partitions whose data this node may lack."""
+        before, changed = change.before, change.partitions
         peers = self._local.routes.peers
         gained = {p for p in changed if peers[p] is not None and before.peers[p] is None}
         thinned = {p for p in changed - gained if self._is_thinned(p, before)}
         lacking = {p for p in gained if not self._has(p, before)}
-        unproven = self._recovery.on_ring(lacking | thinned)
-        self._registering.on_ring(changed, unproven, thinned)
+        unproven = self._recovery.mark_unproven(lacking | thinned)
+        self._registering.change_owners(changed, unproven, thinned)
         if not self._local.standing.known:  # this disk may be a copy from before it owned them
             unheard = {p for p in gained - unproven if peers[p]}
             self._recovery.wait_for_owners(unheard)
             self._registering.rejoin.wait_for_owners(unheard)
-        self._exchanges.on_ring(changed)
-        self._reaper.on_ring(changed)
-        self._hints.on_ring(changed)
-        self._writer.on_ring(changed)
-        again = [*self._reader.on_ring(changed), *self._write_back.on_ring(changed)]
-        again += self._forwarder.on_ring(changed)
-        self._local.members.on_ring(changed)
-        for client, ask in again:
+
+    @ring_hook(RingStage.RETRIES)
+    def _retry(self, change: RingChange) -> None:
+        for client, ask in change.retries:
             self.again(client, ask)
 
     def _is_thinned(self, partition: int, before: Routes) -> bool:
@@ -133,6 +130,6 @@ class Rerouting:
         partition = self._local.routes.partition(asked)
         if self._local.routes.since[partition] < stale.epoch:
             return self._shaping.topology.want(sender)
-        for client, ask in self._forwarder.on_ring({partition}):
+        for client, ask in self._forwarder.take_stale({partition}):
             self.again(client, ask)
         return None

@@ -1,7 +1,6 @@
 """Shaping: the wiring of topology. It makes the mechanisms that change the shape of a cluster.
 
-Promises: a new ring reaches the mechanisms in a safe order. First come those that know what this
-node may lack, then those that move partitions, and last those that begin requests again.
+Promises: a message that waited for a ring is replayed only after every mechanism has heard of it.
 Never: decides anything itself.
 
     staging, outsiders ─► steward ─► decree ─► topology ─► every mechanism that knows owners
@@ -21,6 +20,7 @@ from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import Handled, from_client, from_node
 from kvnode.core.state.local import Local
+from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.state.routes import Routes
 from kvnode.core.topology.addresses import Addresses
 from kvnode.core.topology.annotations import AnnotationStore
@@ -64,21 +64,20 @@ class Shaping:
         replay: Callable[[NodeId, tuple[m.Message]], None],
     ) -> None:
         """as_member: this node as it would stand in a ring. keys: how many keys it holds.
-        answering: whether another owner is exchanging a partition with this node. rerouted: hears
-        of a new ring before anything else uses it. replay: acts on a message that waited for a
+        answering: whether another owner is exchanging a partition with this node. rerouted: tells
+        all mechanisms of a new ring. replay: acts on a message that waited for a
         ring. unchecked: whether others may yet say that this disk has lost something.
         """
         self._local = local
         self._membership, self._exchanges, self._hints = membership, exchanges, hints
         self._keys = keys
         self._answering = answering
-        self._rerouted = rerouted
         self._replay = replay
         self.staging = Staging(local, ballots)
         self.annotations = AnnotationStore(local)
         self.outsiders = Outsiders(local, as_member)
         self.topology = HeldRing(
-            local, staged=self.staging.hash, on_ring=self._on_ring, on_doubt=on_doubt
+            local, staged=self.staging.hash, on_ring=rerouted, on_doubt=on_doubt
         )
         self.gate = Gate(local, self.topology.want)
         self.voter = Voter(local, on_behind=self.topology.want, heard=heard)
@@ -214,16 +213,18 @@ class Shaping:
 
     # ---- another ring ----------------------------------------------------------------------
 
-    def _on_ring(self, before: Routes, changed: frozenset[int]) -> None:
-        """This node has another ring."""
+    @ring_hook(RingStage.LOST_RING)
+    def _check_lost_ring(self, change: RingChange) -> None:
         self._lost_ring.look()
-        self._transfers.receiver.on_ring(changed)
-        self._rerouted(before, changed)
+
+    @ring_hook(RingStage.TOPOLOGY)
+    def on_ring(self, change: RingChange) -> None:
+        """Tell the mechanisms of topology, and act on the messages that waited for this ring."""
         self.taking.on_ring()
         self.leftovers.look()
         self.steward.on_ring()
         self.outsiders.on_ring()
-        self.addresses.on_ring(before.ring)
+        self.addresses.on_ring(change.before.ring)
         self.staging.on_ring()
         self.voter.on_ring()
         self.decree.on_ring()

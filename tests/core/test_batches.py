@@ -229,7 +229,7 @@ def test_a_value_whose_owners_change_before_it_leaves_needs_new_promises():
     hand.node.receive(N2, [m.Votes(asked.rid, [])])
     ring = hand.local.routes.ring
     hand.local.routes = Routes(replace(ring, epoch=2, since=(2,) * ring.q), N1)
-    hand.node._proposer.on_ring(range(ring.q))
+    hand.node._proposer.restart_rounds(range(ring.q))
     again = one(N2, hand._leaving(hand.node.end().sends), m.PrepareRegisters)
     assert again.epochs == [2] and again.ballot > asked.ballot
 

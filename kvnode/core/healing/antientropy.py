@@ -33,7 +33,7 @@ pruned because of it. So an exchange that could not take in a record must fail, 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from itertools import accumulate
 
 import msgspec
@@ -45,8 +45,9 @@ from kvnode.core.healing.leaflist import leaf_list, split_leaves
 from kvnode.core.healing.throttle import Throttle
 from kvnode.core.state.budget import Background
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
-from kvnode.core.state.dispatch import from_node
+from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
+from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.state.room import record_fits
 from kvnode.core.values.hashtree import FAN_OUT, Span, span_of
 from kvnode.core.values.store import Unreadable
@@ -110,6 +111,13 @@ class AntiEntropy:
         """Partition and owner -> when their last finished exchange began, by our wall clock."""
         self.agreement = Agreement(local)
         self.totals = Totals()
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (
+            from_node(TreeCompared, self.on_tree_compared),
+            from_node(KeysCompared, self.on_keys_compared),
+        )
 
     # ---- beginning -------------------------------------------------------------------------
 
@@ -528,15 +536,16 @@ class AntiEntropy:
         for exchange in [e for e in self._active.values() if e.peer == peer]:
             self._fail(exchange, f"{peer} was lost")
 
-    def on_ring(self, changed: Collection[int]) -> None:
+    @ring_hook(RingStage.EXCHANGES)
+    def on_ring(self, change: RingChange) -> None:
         """Some partitions have other owners now: exchanges among the old ones prove
         nothing.
         """
-        for exchange in [e for e in self._active.values() if e.partition in changed]:
+        for exchange in [e for e in self._active.values() if e.partition in change.partitions]:
             self._fail(exchange, "its owners changed")
-        for pair in [pair for pair in self.finished if pair[0] in changed]:
+        for pair in [pair for pair in self.finished if pair[0] in change.partitions]:
             del self.finished[pair]
-        self.agreement.on_ring(changed)
+        self.agreement.on_ring(change.partitions)
 
     def on_tick(self, now: Millis) -> None:
         """Give up what is overdue, go on with what the throttle held back."""

@@ -26,8 +26,9 @@ from kvnode.core.healing.hintqueue import HintQueue, Sent
 from kvnode.core.healing.hintstore import HintStore
 from kvnode.core.state.budget import Background
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
-from kvnode.core.state.dispatch import from_node
+from kvnode.core.state.dispatch import Handled, from_client, from_node
 from kvnode.core.state.local import Local
+from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.values.store import Hint, Unreadable
 from kvnode.core.values.versions import NO_ACTOR, Held, merge_held
 from kvnode.protocol.messages import (
@@ -77,9 +78,24 @@ class Hints:
         are among them."""
         self._per_s = local.settings.hints_per_s
         self._ticked: Millis = 0.0
-        self.on_ring(
+        self._pass_on(
             range(local.routes.ring.q)
         )  # a crash may have come between a ring and what follows from it
+
+    def rows_for_clients(self) -> tuple[Handled, ...]:
+        """The messages of clients, and their handlers."""
+        return (
+            from_client(DeliverHints, self.on_deliver),
+            from_client(DropHints, self.on_drop),
+            from_client(ThrottleHints, self.on_throttle),
+        )
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (
+            from_node(KeepHint, self.on_keep_hint),
+            from_node(ReadHint, self.on_read_hint),
+        )
 
     # ---- keeping ---------------------------------------------------------------------------
 
@@ -146,7 +162,12 @@ class Hints:
                 held = msgspec.structs.replace(hint.held, actor=NO_ACTOR)
                 kept.hints[key] = Hint(held, hint.since)
 
-    def on_ring(self, changed: Collection[int]) -> None:
+    @ring_hook(RingStage.HINTS)
+    def on_ring(self, change: RingChange) -> None:
+        """Hints follow their partitions."""
+        self._pass_on(change.partitions)
+
+    def _pass_on(self, changed: Collection[int]) -> None:
         """Some partitions have other owners now: hints for an owner that lost its place are kept for
         all present owners instead.
 

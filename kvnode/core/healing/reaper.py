@@ -24,7 +24,7 @@ from before the deletion. See docs/internals/healing.md "Tombstones".
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from functools import partial
 
 from msgspec import Struct
@@ -32,8 +32,10 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.healing.agreement import Agreement
+from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.members import Inquiry
+from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.state.sweep import NOT_DUE, Sweep
 from kvnode.core.values.echoes import echoes
 from kvnode.core.values.store import Unreadable
@@ -77,6 +79,13 @@ class Reaper:
         self._hints_since = hints_since
         self._sweep = Sweep(
             local, registers=False, read=local.store.get, size=_size_of, visit=self.visit
+        )
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (
+            from_node(Reap, self.on_reap),
+            from_node(ReapAnswer, self._local.members.on_answer),
         )
 
     def settled(self, partition: Partition) -> WallMillis:
@@ -238,9 +247,10 @@ class Reaper:
         self._outbox.erase(key)
         self._local.counters["reaped"] += 1
 
-    def on_ring(self, changed: Collection[int]) -> None:
+    @ring_hook(RingStage.EXCHANGES)
+    def on_ring(self, change: RingChange) -> None:
         """Some partitions have other owners now, who may not hold what had settled."""
-        for p in changed:
+        for p in change.partitions:
             self._samples.pop(p, None)
 
     def check_invariants(self) -> None:

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.healing.exchange import PREFIX_BYTES, Pair, within
 from kvnode.core.healing.leaflist import read_leaves
+from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.values.hashtree import Span, leaf_of, span_of
 from kvnode.core.values.marks import LeafRows
@@ -79,6 +80,14 @@ class Responder:
         self._last: dict[int, tuple[NodeId, Millis]] = {}
         """Partition -> the owner that exchanges it with this node, and when it last spoke.
         Invariant: the exchange is in `_began`."""
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (
+            from_node(CompareTree, self.on_compare_tree),
+            from_node(CompareKeys, self.on_compare_keys),
+            from_node(ExchangeDone, self.on_exchange_done),
+        )
 
     def _peers(self, partition: int) -> tuple[NodeId, ...]:
         return self._local.routes.peers[partition] or ()

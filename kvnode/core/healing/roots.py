@@ -18,6 +18,7 @@ from collections import deque
 from kvnode import config
 from kvnode.core.healing.differing import Differing
 from kvnode.core.healing.exchange import PREFIX_BYTES
+from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.values.hashtree import span_of
 from kvnode.protocol.messages import RootHash, RootsTold
@@ -39,6 +40,10 @@ class Roots:
         self._known: dict[Partition, tuple[int, bytes]] = {}
         """Partition -> the second in which it changed last, and its root since then. Most partitions
         rest most of the time."""
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (from_node(RootsTold, self.on_roots_told),)
 
     def _who_is_told(self) -> deque[tuple[NodeId, tuple[Partition, ...]]]:
         """Of each partition the owners in earlier places, which begin exchanges with this node."""

@@ -23,6 +23,7 @@ from kvnode import config
 from kvnode.core.healing.differing import REGISTERS, Differing
 from kvnode.core.healing.exchange import Pair, Totals
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
+from kvnode.core.state.dispatch import Handled, from_client
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Done, ExchangeView, PauseRepair, RepairView, RunRepair
 from kvnode.protocol.ring import Partition
@@ -101,6 +102,13 @@ class Schedule:
         """The same pairs, in the order of the ring."""
         self._since: WallMillis = 0
         """Since when they have been these pairs; 0: since the boot."""
+
+    def rows_for_clients(self) -> tuple[Handled, ...]:
+        """The messages of clients, and their handlers."""
+        return (
+            from_client(RunRepair, self.on_run),
+            from_client(PauseRepair, self.on_pause),
+        )
 
     def _pairs(self) -> list[Pair]:
         """The pairs that this node begins exchanges for: those with owners in later places."""

@@ -19,6 +19,7 @@ from kvnode import config
 from kvnode.core.healing.oldrows import OldRows
 from kvnode.core.state.budget import Background
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
+from kvnode.core.state.dispatch import Handled, from_client
 from kvnode.core.state.local import Local
 from kvnode.core.values.damage import DAMAGED_LEAVES, decode_leaves, encode_leaves
 from kvnode.core.values.hashtree import LEAVES, SLOT_LEAVES, Span, leaf_hash
@@ -84,6 +85,10 @@ class Scrubber:
         self._told = "", ""
         self._room = 0
         """The bytes that this tick may still read. Large leaves leave a debt for the next ones."""
+
+    def rows_for_clients(self) -> tuple[Handled, ...]:
+        """The messages of clients, and their handlers."""
+        return (from_client(RunScrub, self.on_run),)
 
     def on_run(self, client: Address, order: RunScrub) -> None:
         """Check some leaves, or begin a pass that does not wait."""

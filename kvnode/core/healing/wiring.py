@@ -19,10 +19,8 @@ from kvnode.core.healing.responder import Responder
 from kvnode.core.healing.roots import Roots
 from kvnode.core.healing.schedule import Schedule
 from kvnode.core.healing.scrubber import Scrubber
-from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.values.leafsets import LeafSet
-from kvnode.protocol import messages as m
 from kvnode.protocol.types import Millis, NodeId, WallMillis
 
 
@@ -67,19 +65,6 @@ class Healing:
         )
         self.scrubber = Scrubber(
             local, heal, lose=lose, on_record=self.reaper.visit, on_register=visit_register
-        )
-
-    def rows(self) -> tuple[Handled, ...]:
-        """What a node may say, and who acts on it."""
-        return (
-            from_node(m.CompareTree, self.answering.on_compare_tree),
-            from_node(m.TreeCompared, self.exchanges.on_tree_compared),
-            from_node(m.CompareKeys, self.answering.on_compare_keys),
-            from_node(m.KeysCompared, self.exchanges.on_keys_compared),
-            from_node(m.ExchangeDone, self.answering.on_exchange_done),
-            from_node(m.RootsTold, self.roots.on_roots_told),
-            from_node(m.Reap, self.reaper.on_reap),
-            from_node(m.ReapAnswer, self._local.members.on_answer),
         )
 
     def _on_exchanged(self, pair: Pair, since: Millis, alike: bool) -> None:

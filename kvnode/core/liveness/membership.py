@@ -36,6 +36,7 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.core.liveness.detector import Arrivals
 from kvnode.core.liveness.lately import Lately
+from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
 from kvnode.protocol.messages import Alive, Beat, Gossip, PeerView, Suspicion
@@ -104,6 +105,13 @@ class Membership:
         self._kept = Lately(2 * local.settings.write_deadline_ms, config.UNKNOWN_AGE)
         """The oldest hint that anyone has told of lately. One that was delivered since may have
         another copy under way, and what was kept before this boot is not known."""
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (
+            from_node(Beat, self.on_beat),
+            from_node(Gossip, self.on_gossip),
+        )
 
     # ---- what others ask -------------------------------------------------------------------
 

@@ -191,7 +191,7 @@ class Recovery:
             return True
         return not disks.get(local.me) and not all(disks[other] for other in others)
 
-    def on_ring(self, unproven: set[int]) -> set[int]:
+    def mark_unproven(self, unproven: set[int]) -> set[int]:
         """The ring has changed.
 
         unproven: partitions gained without proof that their data is here. Returns those that have

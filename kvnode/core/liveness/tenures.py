@@ -33,6 +33,7 @@ import msgspec
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.witnesses import Witnesses
 from kvnode.core.values.store import CUT, CUT_KNOWN
@@ -145,6 +146,13 @@ class Tenures:
         local.standing.heard_at = self._heard.at
         local.standing.known = self._before == NONE or not local.routes.others
         self._look_if_alone()
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (
+            from_node(AskDisk, self.on_ask_disk),
+            from_node(DiskRemembered, self.on_disk_remembered),
+        )
 
     def _begin(self, number: int) -> Tenure:
         return Tenure(number, self._local.rng.getrandbits(ID_BITS) or 1, 0, self._local.steady)

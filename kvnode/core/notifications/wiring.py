@@ -18,7 +18,7 @@ from kvnode.core.notifications.watches import Watches
 from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.dispatch import Handled, from_client, from_node
 from kvnode.core.state.local import Local
-from kvnode.core.state.routes import Routes
+from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.protocol import notifications as n
 from kvnode.protocol.queues import AskQueues
 from kvnode.protocol.types import Address, Millis, NodeId
@@ -115,10 +115,11 @@ class Notifications:
 
     # ---- rings and time --------------------------------------------------------------------
 
-    def on_ring(self, before: Routes) -> None:
+    @ring_hook(RingStage.SETTLED)
+    def on_ring(self, change: RingChange) -> None:
         """This node has another ring."""
         self._grants.on_ring()
-        self._leases.on_ring(before)
+        self._leases.on_ring(change.before)
         self.publisher.advance()
 
     @property

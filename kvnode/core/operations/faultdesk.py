@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import Protocol, assert_never
 
 from kvnode import config
+from kvnode.core.state.dispatch import Handled, from_client
 from kvnode.core.state.local import Local
 from kvnode.protocol.faults import (
     Fault,
@@ -56,6 +57,14 @@ class FaultDesk:
         self._changed = changed
         self._local = local
         self._breakable = breakable
+
+    def rows_for_clients(self) -> tuple[Handled, ...]:
+        """The messages of clients, and their handlers."""
+        return (
+            from_client(SetFault, self.on_order),
+            from_client(HealFault, self.on_order),
+            from_client(ListFaults, self.on_order),
+        )
 
     @property
     def faults(self) -> tuple[Fault, ...]:

@@ -14,6 +14,7 @@ from typing import Protocol
 import msgspec
 
 from kvnode import __version__, config
+from kvnode.core.state.dispatch import Handled, from_client, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.members import NO_ANSWER, Inquiry
 from kvnode.core.values.consensus import EMPTY, decode_register
@@ -93,6 +94,30 @@ class Observer:
         self._look_at: Millis = 0.0
         self._outside = outside
         self._why_register = why_register
+
+    def rows_for_clients(self) -> tuple[Handled, ...]:
+        """The messages of clients, and their handlers."""
+        return (
+            from_client(Hello, self.on_hello),
+            from_client(Explain, self.on_explain),
+            from_client(Status, self.on_status),
+            from_client(AskHotKeys, self.on_activity),
+            from_client(AskActivity, self.on_activity),
+            from_client(AskHistory, self.on_history),
+            from_client(Events, self.on_events),
+            from_client(ReportDeletion, self.on_report_deletion),
+        )
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (
+            from_node(Report, self.on_report),
+            from_node(Reported, self._local.members.on_answer),
+            from_node(ExplainReplica, self.on_explain_replica),
+            from_node(ReplicaExplained, self._local.members.on_answer),
+            from_node(Probe, self.on_probe),
+            from_node(ProbeReply, self.on_probe_reply),
+        )
 
     def on_hello(self, client: Address, hello: Hello) -> None:
         """Who we are, and the ring to route by."""

@@ -20,6 +20,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.core.state.dispatch import Handled, from_client
 from kvnode.core.state.floors import for_ballots
 from kvnode.core.state.intake import Delivery
 from kvnode.core.state.local import Local
@@ -78,6 +79,16 @@ class Restorer:
         self._run: RestoreRun | None = None
         self._queued = 0
         self._refuse_clients()
+
+    def rows_for_clients(self) -> tuple[Handled, ...]:
+        """The messages of clients, and their handlers."""
+        return (
+            from_client(AskRestore, self.on_ask),
+            from_client(BeginRestore, self.on_begin),
+            from_client(RestoreRows, self.on_block),
+            from_client(RestoreBlock, self.on_block),
+            from_client(EndRestore, self.on_end),
+        )
 
     def on_ask(self, client: ClientId, ask: AskRestore | RestoreRows) -> None:
         """Tell whether a restore can begin or go on here."""

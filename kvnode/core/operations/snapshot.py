@@ -21,6 +21,7 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.operations.frozen import FrozenView
+from kvnode.core.state.dispatch import Handled, from_client
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Turn
 from kvnode.core.values.consensus import HEAD_BYTES, LOCKED, decode_register
@@ -86,6 +87,17 @@ class OpenSnapshots:
         self.open: dict[int, Snapshot] = {}
         self._dropped: dict[int, str] = {}
         """Why the latest few snapshots were dropped, for whoever asks for them again."""
+
+    def rows_for_clients(self) -> tuple[Handled, ...]:
+        """The messages of clients, and their handlers."""
+        return (
+            from_client(OpenSnapshot, self.on_open),
+            from_client(ReleaseSnapshot, self.on_release),
+            from_client(ReadLeaves, self.on_read),
+            from_client(SelectLeaves, self.on_read),
+            from_client(ReadSnapshot, self.on_read),
+            from_client(NoteBackup, self.on_note),
+        )
 
     @property
     def fence(self) -> int | None:

@@ -506,7 +506,7 @@ class Proposer:
 
     # ---- what goes wrong -------------------------------------------------------------------
 
-    def on_ring(self, changed: Collection[int]) -> None:
+    def restart_rounds(self, changed: Collection[int]) -> None:
         """Some partitions have other owners, or are to: what is under way there begins anew."""
         self.reads.on_ring(changed)
         self.batches.on_ring(changed)

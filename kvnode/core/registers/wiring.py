@@ -80,7 +80,7 @@ class Registering:
         )
         self.repair: RegisterRepair = RegisterRepair(local, proposer.begin, lambda: proposer.rounds)
 
-    def rows(self) -> tuple[Handled, ...]:
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
         """Which mechanism acts on which message about registers."""
         questions = self._local.questions
         return (
@@ -118,11 +118,11 @@ class Registering:
         if batches.confirming and not self._local.promises.ballots.keys().isdisjoint(keys):
             batches.accept_confirmed()
 
-    def on_ring(self, changed: frozenset[int], unproven: set[int], thinned: set[int]) -> None:
-        """Some partitions have other owners now. `Rejoin.on_ring` explains the last two sets."""
-        self.rejoin.on_ring(unproven, thinned)
+    def change_owners(self, changed: frozenset[int], unproven: set[int], thinned: set[int]) -> None:
+        """Some partitions have other owners now. `Rejoin.mark_unproven` explains the sets."""
+        self.rejoin.mark_unproven(unproven, thinned)
         self._local.promises.on_ring(changed, self._local.routes)
-        self.proposer.on_ring(changed)
+        self.proposer.restart_rounds(changed)
 
     def on_tick(self, now: Millis) -> None:
         """Let the mechanisms that no client waits for take their next steps."""

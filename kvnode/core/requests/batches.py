@@ -125,7 +125,7 @@ class PutBatches:
         anyone_out = local.peers.avoided or local.peers.silent
         for rid in rids:
             batch = self._sent[rid]
-            if batch.apart or (anyone_out and any(map(self._is_out, batch.peers))):
+            if batch.apart or (anyone_out and any(map(local.peers.is_out, batch.peers))):
                 for each, quorum, put in self._split(rid):
                     self._writer.on_split(each, quorum, put, batch)
 
@@ -152,9 +152,6 @@ class PutBatches:
         if batch.owned:
             self._outbox.when_durable(self._on_own_written, BatchAnswer(rid, len(keys), []))
         return rid
-
-    def _is_out(self, peer: NodeId) -> bool:
-        return peer in self._local.peers.avoided or peer in self._local.peers.silent
 
     def resend(self, rid: int, peers: Sequence[NodeId], key: bytes, record: bytes) -> None:
         """Send the record of one quorum to these owners."""

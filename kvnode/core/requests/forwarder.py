@@ -24,6 +24,7 @@ from kvnode.core.requests.replacing import is_blind
 from kvnode.core.requests.rules import anew, overdue, patience_ms
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.local import Local
+from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.protocol.authors import Author
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Written, safe_to_retry
 from kvnode.protocol.ranking import HedgeDelay
@@ -343,7 +344,12 @@ class Forwarder:
         request.maybe_applied |= len(request.attempts) > 1
         return request.ask.key
 
-    def on_ring(self, changed: Collection[int]) -> list[tuple[Address, Get | Put]]:
+    @ring_hook(RingStage.QUESTIONS)
+    def on_ring(self, change: RingChange) -> None:
+        """Requests that waited for this ring begin again."""
+        change.retries += self.take_stale(change.partitions)
+
+    def take_stale(self, changed: Collection[int]) -> list[tuple[Address, Get | Put]]:
         """Some partitions have other owners, or are to: what was refused for that is to be asked
         anew.
         """

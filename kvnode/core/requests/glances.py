@@ -27,6 +27,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from functools import cache
+from itertools import filterfalse
 
 from msgspec import Struct
 
@@ -42,6 +43,7 @@ from kvnode.core.requests.digests import (
 )
 from kvnode.core.requests.rules import needed_r, with_time_left
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
+from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
 from kvnode.core.values.consensus import poll_of, reads_in_one_trip
@@ -122,6 +124,13 @@ class Glances:
         """Until when all owners confirm registers, because one has promised more than this node."""
         self.load = 0
         """Invariant: the number of gets that wait here."""
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (
+            from_node(Glance, self.on_glance),
+            from_node(Glanced, self.on_glanced),
+        )
 
     # ---- asking ----------------------------------------------------------------------------
 
@@ -216,7 +225,7 @@ class Glances:
         copies = _confirming(owners, everyone) if mode == STRONG else needed_r(r, mode, owners)[0]
         need = copies - 1
         anyone_out = local.peers.avoided or local.peers.silent
-        there = [peer for peer in peers if not self._out(peer)] if anyone_out else list(peers)
+        there = list(filterfalse(local.peers.is_out, peers) if anyone_out else peers)
         hurried = local.settings.deadline_ms <= HURRIED_MS
         if not 0 < need <= len(there) or hurried or not self._holds(read):
             return False
@@ -254,9 +263,6 @@ class Glances:
             for question in self._combiner.reads(peer, parts, self._local.now + config.GLANCE_MS):
                 self._outbox.send(peer, question)
         self._questions.clear()
-
-    def _out(self, peer: NodeId) -> bool:
-        return peer in self._local.peers.avoided or peer in self._local.peers.silent
 
     def _holds(self, read: DigestRead) -> bool:
         """Whether this node may still count itself, and the owners that it has chosen."""
@@ -393,7 +399,7 @@ class Glances:
         """Ask the spare owners where the first ones are slow, and give up what takes too long."""
         for rid, read in list(self._under_way.items()):
             waited = now - read.started
-            if waited >= config.GLANCE_MS or any(map(self._out, read.asked)):
+            if waited >= config.GLANCE_MS or any(map(self._local.peers.is_out, read.asked)):
                 self._give_up(rid)
             elif waited >= self._local.peers.read_delay.ms and (read.spare or read.everyone):
                 self._hedge(rid, read)

@@ -25,7 +25,7 @@ is a read of its own that needs *every* other owner; until it succeeds the copy 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from functools import partial
 
 import msgspec
@@ -35,10 +35,11 @@ from kvnode.core.requests.ledger import ME, Ledger
 from kvnode.core.requests.quorum import GetQuorum
 from kvnode.core.requests.rules import anew, needed_r, patience_ms
 from kvnode.core.requests.sides import needed_by, needed_in_each, set_sides
-from kvnode.core.state.dispatch import from_node
+from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import strong_here
 from kvnode.core.state.ports import Redirect
+from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.state.room import record_fits
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import ABSENT, NEVER, Held, as_read, merge_held
@@ -100,6 +101,10 @@ class Reader:
         """Reads, and since when they wait for a hedge; in the order of time."""
         self._last_calls: deque[tuple[Millis, int]] = deque()
         """Reads, and until when they wait for silent owners; in the order of time."""
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (from_node(ReplicaSame, self.on_replica_same),)
 
     @property
     def full(self) -> bool:
@@ -365,14 +370,15 @@ class Reader:
 
     # ---- what goes wrong -------------------------------------------------------------------
 
-    def on_ring(self, changed: Collection[int]) -> list[tuple[Address, Get | Put]]:
+    @ring_hook(RingStage.READS)
+    def on_ring(self, change: RingChange) -> None:
         """Some partitions have other owners, or are to: what was asked there is to be asked
         anew.
         """
         now, steady, wall = self._local.now, self._local.steady, self._local.wall
-        return [
+        change.retries += [
             (quorum.client, anew(quorum.request, quorum.deadline - now, steady, wall))
-            for quorum in self.ledger.give_up(changed)
+            for quorum in self.ledger.give_up(change.partitions)
             if quorum.request is not None
         ]
 

@@ -14,6 +14,7 @@ import msgspec
 from kvnode import config
 from kvnode.core.requests.pages import part_of
 from kvnode.core.requests.replacing import versions_beyond
+from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import strong_here
 from kvnode.core.state.room import DISK_FULL, record_fits
@@ -51,6 +52,15 @@ class Replica:
         self._outbox = local.outbox
         self._heal = heal
         self._heal_found = heal_found
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (
+            from_node(ReadReplica, self.on_read_replica),
+            from_node(WriteReplica, self.on_write_replica),
+            from_node(WriteBatch, self.on_write_batch),
+            from_node(ScanReplica, self.on_scan_replica),
+        )
 
     def on_read_replica(self, sender: NodeId, ask: ReadReplica) -> None:
         """Compare digests; answer `Same`, or with the record."""

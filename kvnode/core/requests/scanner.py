@@ -23,6 +23,7 @@ from kvnode import config
 from kvnode.core.requests.chosen import doubtful_tombstones, is_chosen, latest_registers
 from kvnode.core.requests.pages import part_of, with_tombstones
 from kvnode.core.requests.rules import with_time_left
+from kvnode.core.state.dispatch import Handled, from_client, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.members import WHOLE_RING, Inquiry, Wait
 from kvnode.core.state.spans import LIVE_PROTOCOL
@@ -72,6 +73,14 @@ class Scanner:
         self._heal = heal
         self._again = again
         self._pages = 0
+
+    def rows_for_clients(self) -> tuple[Handled, ...]:
+        """The messages of clients, and their handlers."""
+        return (from_client(Scan, self.on_scan),)
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (from_node(ReplicaScanned, self._local.members.on_answer),)
 
     def on_scan(self, client: Address, ask: Scan) -> None:
         """Ask every member for its next page."""

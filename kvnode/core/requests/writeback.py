@@ -13,7 +13,6 @@ afterwards.
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from typing import Protocol
 
 from kvnode.core.requests.ledger import ME, Ledger
@@ -22,10 +21,11 @@ from kvnode.core.requests.rules import with_time_left
 from kvnode.core.requests.sides import set_sides
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
+from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.values.versions import Held
-from kvnode.protocol.messages import Get, Put, ReplicaRefused, WriteReplica
+from kvnode.protocol.messages import ReplicaRefused, WriteReplica
 from kvnode.protocol.ring import majority
-from kvnode.protocol.types import Address, Millis, NodeId
+from kvnode.protocol.types import Millis, NodeId
 
 
 class AnswersReads(Protocol):
@@ -122,11 +122,12 @@ class WriteBack:
         self.ledger.settle(rid, quorum, local.me, "no other replica is in reach")
         return True
 
-    def on_ring(self, changed: Collection[int]) -> list[tuple[Address, Get | Put]]:
+    @ring_hook(RingStage.READS)
+    def on_ring(self, change: RingChange) -> None:
         """Some partitions have other owners, or are to: what was read there is to be read anew."""
-        reads = [quorum.back for quorum in self.ledger.give_up(changed)]
+        reads = [quorum.back for quorum in self.ledger.give_up(change.partitions)]
         now = self._local.now
-        return [
+        change.retries += [
             (r.client, with_time_left(r.request, r.deadline - now))
             for r in reads
             if r.request is not None

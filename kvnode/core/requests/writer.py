@@ -24,7 +24,7 @@ read R owners first: blind deletes, blind `quorum` writes, and conditional ones
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from functools import partial
 
 from msgspec import MsgspecError
@@ -51,9 +51,10 @@ from kvnode.core.requests.rules import (
 from kvnode.core.requests.sides import needed_in_each, set_sides
 from kvnode.core.requests.standins import StandIns
 from kvnode.core.state.deadlines import NO_TIMER
-from kvnode.core.state.dispatch import from_node
+from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Keeper, Reads, Redirect
+from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.state.sizes import pair_limit
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held, Mint, Minter
@@ -124,6 +125,10 @@ class Writer:
         """Of blind puts that come without a name. Each covers those that were minted here before it."""
         self._uncounted_hints: deque[tuple[Millis, int]] = deque()
         """When the hints of a write count at the latest; in the order of time."""
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (from_node(HintKept, self.on_hint_kept),)
 
     # ---- requests --------------------------------------------------------------------------
 
@@ -345,7 +350,8 @@ class Writer:
             lambda n: needed_w(ask.w, ask.mode, n)[0] or n,
         )
 
-    def on_ring(self, changed: Collection[int]) -> None:
+    @ring_hook(RingStage.WRITES)
+    def on_ring(self, change: RingChange) -> None:
         """Some partitions have other owners, or are to: the same version goes to them, on the same
         request.
 
@@ -355,7 +361,7 @@ class Writer:
         self.batches.split()
         for rid, quorum in list(self._quorums.items()):
             partition = local.routes.partition(quorum.key)
-            if partition not in changed:
+            if partition not in change.partitions:
                 continue
             self._retarget(quorum, partition)
             self.batches.resend(rid, quorum.waiting, quorum.key, quorum.record)

@@ -4,6 +4,7 @@ outbox.py      what a turn owes the world, and reads that see what it wrote. Rea
 local.py       who this node is and what time it is; everything below, in one object
 questions.py   request ids, which say what mechanism asked, so that an answer finds it
 dispatch.py    which mechanism acts on which type of message, in rows that mypy checks
+ringchange.py  a change of the ring, and the stages in which mechanisms act on it
 standing.py    what this node may be relied on for: which partitions it counts and votes in
 routes.py      the ring in use, turned into the questions that requests ask of it
 peers.py       which peers are worth waiting for, and in which order they are asked

@@ -139,7 +139,7 @@ class Local:
         self.routes = Routes(ring, me)
         self.promises = Promises(self.outbox, self.routes)
         self.peers = Peers(settings.avoid_ms)
-        self.peers.on_ring(self.routes)
+        self.peers.prefer_rack(self.routes)
         self.protocol = MEMBER_PROTOCOL
         """The newest protocol that all peers know. Nothing newer may be sent, or stored where it
         would be passed on. It may fall between turns."""

@@ -23,6 +23,7 @@ from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.state.peers import Peers
 from kvnode.core.state.questions import Questions, name_of
+from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.protocol.messages import Message, RegisterRead, ReplicaRead, ReplicaRefused
 from kvnode.protocol.types import Millis, NodeId
 
@@ -196,10 +197,11 @@ class Members:
         inquiry.waiting = []
         inquiry.then(inquiry)
 
-    def on_ring(self, changed: Collection[int]) -> None:
+    @ring_hook(RingStage.QUESTIONS)
+    def on_ring(self, change: RingChange) -> None:
         """Some partitions have other owners, or are to: those who were asked may not be all."""
         for inquiry in list(self._open.values()):
-            if inquiry.partition == WHOLE_RING or inquiry.partition in changed:
+            if inquiry.partition == WHOLE_RING or inquiry.partition in change.partitions:
                 inquiry.moved = True
                 self._end(inquiry)
 

@@ -59,7 +59,7 @@ class Peers:
         """Peers whose only failure is that their connection was down. Invariant: a subset of
         `avoided`, and none of them is in `suspected`."""
 
-    def on_ring(self, routes: Routes) -> None:
+    def prefer_rack(self, routes: Routes) -> None:
         """Prefer this node's rack in this ring."""
         remote = outside_rack(routes.ring.members, routes.rack)
         self.ranking.remote = frozenset(member.id for member in remote)
@@ -99,6 +99,10 @@ class Peers:
         if self.silent and mode == EVENTUAL:
             return self.avoided.keys() | self.silent
         return self.avoided
+
+    def is_out(self, peer: NodeId) -> bool:
+        """Whether some mode does not wait for this peer."""
+        return peer in self.avoided or peer in self.silent
 
     def avoid(self, peer: NodeId, now: Millis, *, cut_off: bool = False) -> bool:
         """A request to this peer failed. True if the peer was not avoided before.

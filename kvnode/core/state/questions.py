@@ -22,8 +22,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from kvnode.core.state.dispatch import Handled, Handler, M
-from kvnode.protocol.messages import ReplicaWritten
+from kvnode.core.state.dispatch import Handled, Handler, M, from_node
+from kvnode.protocol.messages import BatchAnswer, ReplicaRead, ReplicaRefused, ReplicaWritten
 from kvnode.protocol.types import NodeId
 
 RANDOM_BITS = 31
@@ -75,6 +75,15 @@ class Questions:
         self._askers = 0
         self._answered: dict[type, list[Handler]] = {}
         self._written: list[OnWritten] = [lambda _, __: nobody("replica_written")] * ASKERS_MAX
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (
+            from_node(ReplicaRead, self.route(ReplicaRead)),
+            from_node(BatchAnswer, self.route(BatchAnswer)),
+            from_node(ReplicaRefused, self.route(ReplicaRefused)),
+            from_node(ReplicaWritten, self.tell_written),
+        )
 
     def asker(self, *answers: Handled, written: OnWritten | None = None) -> Asker:
         """Let one more mechanism ask. `answers`: what it does with each kind. `written`: what it does

@@ -223,7 +223,7 @@ class HeldRing:
         assert ring.epoch > before.epoch, f"from epoch {before.epoch} back to {ring.epoch}"
         self._outbox.note(BEFORE, b"")
         local.routes = Routes(ring, local.me)
-        local.peers.on_ring(local.routes)
+        local.peers.prefer_rack(local.routes)
         self.left = local.me in before.ring.leaving and local.me not in before.ring.lost
         local.event(
             "ring",

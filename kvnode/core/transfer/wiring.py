@@ -10,6 +10,7 @@ from collections.abc import Callable
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
+from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.transfer.pace import Pace
 from kvnode.core.transfer.receiver import Receiver
 from kvnode.core.transfer.refill import Refill
@@ -39,7 +40,7 @@ class Transfers:
         self.receiver = Receiver(local, self.pace, heal=heal)
         self._refill = Refill(local, self.receiver, lacking)
 
-    def rows(self) -> tuple[Handled, ...]:
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
         """What a node may say, and who acts on it."""
         return (
             from_node(AskFile, self.source.on_ask_file),
@@ -56,6 +57,11 @@ class Transfers:
         """What must hold between turns. Raises AssertionError."""
         for part in (self.source, self.receiver, self._refill, self._local.intake):
             part.check_invariants()
+
+    @ring_hook(RingStage.TRANSFERS)
+    def on_ring(self, change: RingChange) -> None:
+        """Files from the old owners count for nothing."""
+        self.receiver.on_ring(change.partitions)
 
     def on_peer_lost(self, peer: NodeId) -> None:
         """A source cannot be reached."""

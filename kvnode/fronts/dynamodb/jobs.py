@@ -29,7 +29,7 @@ from kvnode.protocol.dynamodb.keys import NAMES, prefix_of
 from kvnode.protocol.dynamodb.messages import EVERY_PARTITION, TableRequest
 from kvnode.protocol.dynamodb.stored import StoredTable, encode_json, unpack_item, unpack_table
 from kvnode.protocol.messages import Failed
-from kvnode.protocol.types import Millis, NodeId
+from kvnode.protocol.types import STRONG, Millis
 
 Job = Callable[[StoredTable], Coroutine[Millis]]
 """Does one kind of a table's work, and tells how long to rest before the next time."""
@@ -80,7 +80,8 @@ class TableJobs:
         room = len(self._catalog.leases) < config.TABLES_KEPT
         if (lease.read.done and lease.known != table) if lease else room:
             self._catalog.renew(table.name)  # for reads of one copy, should this node be cut off
-        owners = [owner for owner in local.routes.owners[partition] if not self._is_out(owner)]
+        out = local.peers.out(STRONG)
+        owners = [owner for owner in local.routes.owners[partition] if owner not in out]
         for job, needed in (
             (self._sweep, table.garbage),
             (self._backfill, not table.deleted and table.filled < table.schema.revision),
@@ -94,9 +95,6 @@ class TableJobs:
             ):
                 self._running.add(name)
                 self._core.start(self._run(*name), partial(self._ended, name))
-
-    def _is_out(self, member: NodeId) -> bool:
-        return member in self._local.peers.avoided or member in self._local.peers.suspected
 
     def _run(self, name: str, job: Job) -> Coroutine[Millis]:
         table = yield from self._catalog.read(name)  # this node's own copy may never be chosen
@@ -197,7 +195,8 @@ class TableJobs:
                     writes.append(ItemWrite(BACKFILL, now.schema, key))
             return (yield from self._write_all(now, writes))
 
-        if everyone and any(map(self._is_out, self._local.routes.others)):
+        others = self._local.routes.others
+        if everyone and self._local.peers.reachable(others) < len(others):
             return config.JOB_REST_MS
         if not everyone:
             yield from self._outwait_requests()

@@ -3,6 +3,7 @@
 import pytest
 
 from kvnode.core.state.members import NO_ANSWER, UNREACHABLE, WHOLE_RING, Inquiry, Wait
+from kvnode.core.state.ringchange import RingChange
 from kvnode.protocol.messages import ReadReplica, ReplicaRead, ReplicaSame
 from tests.harness.sim.doors import started
 
@@ -73,7 +74,7 @@ def test_a_lost_member_is_not_waited_for():
 )
 def test_an_inquiry_ends_when_its_owners_change(partition, moved):
     asked = Asked(partition=partition)
-    asked.members.on_ring([7])
+    asked.members.on_ring(RingChange(asked.local.routes, frozenset({7})))
     assert bool(asked.ended) == asked.inquiry.moved == moved
 
 

@@ -45,6 +45,7 @@ import msgspec
 from kvnode import config
 from kvnode.core.registers.reaper import died_at
 from kvnode.core.registers.recovery.discard import discard_caches
+from kvnode.core.state.dispatch import Handled, from_client
 from kvnode.core.state.floors import floor_of
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Fetch, Fetcher
@@ -126,6 +127,10 @@ class Rejoin:
         self._thinned = self._recalled(THINNED) & known
         """Partitions where all other owners are needed. Invariant: each lacks votes."""
 
+    def rows_for_clients(self) -> tuple[Handled, ...]:
+        """The messages of clients, and their handlers."""
+        return (from_client(WaiveVotes, self.on_waive),)
+
     def _recalled(self, fact: str) -> set[int]:
         """The partitions that a fact names."""
         kept = self._local.store.fact(fact)
@@ -145,14 +150,14 @@ class Rejoin:
         # counts until this node votes again.
         given_up = self._given_up & self._standing.lost_votes
         self._begin_anew()
-        self.on_ring({p for p, peers in enumerate(self._local.routes.peers) if peers}, set())
+        self.mark_unproven({p for p, peers in enumerate(self._local.routes.peers) if peers}, set())
         self._give_up(given_up)
 
     def on_rows_lost(self, partitions: set[int]) -> None:
         """Damage has taken registers of these partitions, maybe also some that were just copied."""
         if partitions:
             self._begin_anew()
-            self.on_ring(partitions, set())
+            self.mark_unproven(partitions, set())
 
     def _begin_anew(self) -> None:
         self._discarding = discard_caches(self._local)
@@ -163,7 +168,7 @@ class Rejoin:
         self._silent = frozenset()
         self._from = self._local.now
 
-    def on_ring(self, unproven: set[int], thinned: set[int]) -> None:
+    def mark_unproven(self, unproven: set[int], thinned: set[int]) -> None:
         """The ring has changed. unproven: partitions whose registers this node may not have.
         thinned: those of them that it owned before, and that lost other owners by force.
         """
