@@ -40,6 +40,7 @@ FOR_PROTOCOLS = tuple(
         "caches",
         "notifications",
         "values",
+        "metering.counts",
         "state.local",
         "state.dispatch",
         "state.outbox",
@@ -162,7 +163,8 @@ BELOW = {
     "functions": (),
     "values": (),
     "placement": ("values",),
-    "state": ("values", "placement", "functions"),
+    "metering": ("functions",),
+    "state": ("values", "placement", "functions", "metering"),
     "tasks": ("functions", "state"),
 }
 """Folder of the core -> those it may import, beside itself. The wings may import all of them, and

@@ -29,10 +29,11 @@ to it, as a function or a port (`state/ports.py`), in `node.py` or in the wing's
     transfer       rows in bulk: for moves, refills and lost votes
     operations     what operators ask of a node: status, explain, faults, backups
 
-They use five more:
+They use six more:
 
     tasks          the scheduler of transactions and protocols, and the interface for protocols
     state          what all mechanisms of one node share: the outbox, the ring in use, the peers
+    metering       what clients ask of the node, and what it costs
     placement      who owns what, as arithmetic on rings
     functions      the table of functions that a node is handed, and its own few
     values         versions, hash trees, ballots: immutable values and the laws they obey

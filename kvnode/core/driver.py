@@ -61,7 +61,8 @@ class Driver:
         self._outbox = node.local.outbox
         self._look = look
         self._activity = node.local.activity
-        self._commits, self._timed = self._activity.commits, self._activity.timed
+        self._stalls = self._activity.stalls
+        self._commits, self._timed = self._stalls.commits, self._activity.timed
         self._waiting: deque[tuple[int, Sends]] = deque()
         """Acks of earlier turns, with the turn that must be durable first."""
         self._submitted = 0
@@ -130,7 +131,7 @@ class Driver:
             durable = min(durable, self._fence)
         node.begin(now, wall, durable)
         if self._commits and self._commits[0][0] <= durable:
-            self._activity.committed(durable)
+            self._stalls.committed(durable)
         due = self._committed(durable) if self._waiting or self.lost else {}
         for sender, messages in arrived:
             node.receive(sender, messages)

@@ -33,6 +33,7 @@ from kvnode.core.liveness.recovery import WHOLE, Recovery
 from kvnode.core.liveness.tenures import HISTORY, Tenures
 from kvnode.core.losses import Losses
 from kvnode.core.mechanisms import Mechanisms
+from kvnode.core.metering.counts import DOOR_PREFIX
 from kvnode.core.notifications.wiring import Notifications
 from kvnode.core.operations.explain import held_of_key, state_of
 from kvnode.core.operations.faultdesk import Breakable, FaultDesk
@@ -55,7 +56,6 @@ from kvnode.core.topology.gate import GATED, OF_STRANGERS
 from kvnode.core.transfer.wiring import Transfers
 from kvnode.core.values.hashtree import span_of
 from kvnode.protocol import messages as m
-from kvnode.protocol.counts import DOOR_PREFIX
 from kvnode.protocol.history import Probe, ProbeReply
 from kvnode.protocol.ring import Member, Partition, Ring
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis

@@ -22,7 +22,6 @@ context.py       the token that hands a client's knowledge back with its next wr
 authors.py       names of writes, by which several attempts are one write
 ranking.py       which node to ask first, and when to ask a second one
 histogram.py     latencies in a fixed number of buckets
-counts.py        the count of client requests, by protocol and command
 limits.py        values and new members that clients and nodes refuse in the same words
 names.py         what a node or cluster may be called
 redis/           the table of Redis commands, and how hashes, lists and sets are packed

@@ -1,4 +1,4 @@
-"""Who is connected to this node, over all protocols, for `core/state/activity.py`.
+"""Who is connected to this node, over all protocols, for `core/metering/activity.py`.
 
 Promises: a label is short, whatever a client calls itself. Never: lists another member as a client.
 """
@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from kvnode import config
-from kvnode.core.state.activity import ClientDirectory
+from kvnode.core.metering.instruments import ClientDirectory
 from kvnode.protocol.activity import ClientLabel
 from kvnode.shell.doors import Doors
 from kvnode.shell.guests import Guest
@@ -35,6 +35,11 @@ class ConnectedClients(ClientDirectory):
         """The name of the Redis or memcached command that a request is for."""
         guest = self._doors.sender(client, rid) if self._doors is not None else None
         return b"" if guest is None else guest.desk.command(rid)
+
+    def collect(self) -> None:
+        """Add what the connections have counted to their ports."""
+        if self._doors is not None:
+            self._doors.collect()
 
     def connected(self) -> Iterator[ClientLabel]:
         """A label for each open connection. Members get their replies over other connections."""

@@ -23,12 +23,12 @@ from random import Random
 from typing import Any
 
 from kvnode import config
+from kvnode.core.metering.counts import DOOR_PREFIX, ClientUsage, PortCounts
 from kvnode.fronts.common.connection import Connection, Visitor
 from kvnode.fronts.common.desk import Desk, Tell
 from kvnode.fronts.common.oversized import Oversized
 from kvnode.fronts.dynamodb.connection import HttpDesk
 from kvnode.fronts.memcached.tally import Tally
-from kvnode.protocol.counts import DOOR_PREFIX, ClientUsage, PortCounts
 from kvnode.protocol.messages import DoorView, Message
 from kvnode.protocol.types import ClientId, Millis, WallMillis
 from kvnode.shell.closing import LingeringSockets, has_hung_up

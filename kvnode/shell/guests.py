@@ -10,9 +10,10 @@ import socket
 from collections.abc import Callable
 
 from kvnode import config
+from kvnode.core.metering.counts import PortCounts
 from kvnode.fronts.common.connection import Connection, Visitor
-from kvnode.fronts.common.desk import Desk, Lookups
-from kvnode.protocol.counts import PortCounts
+from kvnode.fronts.common.desk import Desk
+from kvnode.fronts.common.lookups import Lookups
 from kvnode.protocol.messages import DoorView
 from kvnode.protocol.types import ClientId, Millis
 from kvnode.shell.fanout import ChunkQueue

@@ -74,7 +74,6 @@ class Loop:
         self._doors = doors
         if doors is not None:
             self._local.requests.doors = doors.counts
-            self._local.requests.collect = doors.collect
             doors.paged_keys = self._local.paged_keys.hinted
             doors.largest_pair_bytes = lambda: node.local.caches.largest_pair_bytes
         self._local.activity.directory = ConnectedClients(self._sockets, doors)

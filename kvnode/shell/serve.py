@@ -299,7 +299,7 @@ def open_doors(
         settings=node.local.settings,
         processor=lambda: os.times()[:2],
         sleep=time.sleep if allow_faults else None,
-        slow=node.local.activity.slow,
+        slow=node.local.activity.slow_log.entries,
     )
     about.errors.on_unsupported = lambda command, number: node.local.unsupported.note(
         command, ClientId(MARK + b"%d" % number)

@@ -9,8 +9,8 @@ import pytest
 
 from kvctl.facts.activity import KeyName, combine
 from kvnode import config
-from kvnode.core.state.activity import Activity
-from kvnode.core.state.instruments import Instruments, TimeSpent
+from kvnode.core.metering.activity import Activity
+from kvnode.core.metering.instruments import Instruments, TimeSpent
 from kvnode.protocol.activity import AskActivity, AskHotKeys, ProcessPause
 from kvnode.protocol.messages import Get, Hello, Put, Transact
 from kvnode.protocol.ring import partition_of
@@ -37,9 +37,9 @@ class Sampled:
         self.activity.arrived(b"client", requests)
         while commit_ms and self.now + commit_ms <= began + ms:
             self.turn += 1
-            self.activity.commits.append((self.turn, self.now))
+            self.activity.stalls.commits.append((self.turn, self.now))
             self.now += commit_ms
-            self.activity.committed(self.turn)
+            self.activity.stalls.committed(self.turn)
         self.now = began + ms
         self.activity.answered(b"client", [Hello(request.rid) for request in requests])
 

@@ -6,7 +6,7 @@ import pytest
 import redis
 
 from kvnode import config
-from kvnode.core.state.unsupported import UnsupportedCommands
+from kvnode.core.metering.unsupported import UnsupportedCommands
 from kvnode.fronts.redis.unsupported import reported_name
 from kvnode.protocol.activity import ClientLabel
 from tests.conftest import eventually

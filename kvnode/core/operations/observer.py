@@ -200,6 +200,7 @@ class Observer:
         """The report without its recent percentiles and its estimate of leaves, which cost most."""
         local = self._local
         vitals = self._vitals()
+        local.activity.directory.collect()
         derived = local.requests.counters()
         derived["serving_clients"] = int(local.budget.serving)
         derived["background_percent"] = local.budget.minimum_percent

@@ -15,7 +15,6 @@ unsynced.py    asserts that no vote leaves before it is durable
 modes.py       whether a key has mode `strong` or `eventual`, by what is held of it
 room.py        which copies a node with a full disk still takes
 sizes.py       the size limit of a put, after that limit was lowered
-unsupported.py the Redis commands that clients have sent in vain
 pagedkeys.py   which keys have large collections, as a hint
 damage.py      the damaged rows that were met, and the proof of which version one was
 floors.py      below which ballot a partition takes nothing for a register that is not there
@@ -30,9 +29,5 @@ duesoon.py     the registers that are due within a minute, by key
 deadlines.py   the deadlines of requests
 events.py      what happened, for people
 witnesses.py   what would stop this node is believed once a second member says it
-activity.py    samples of the clients' requests, and the slow log
-metering.py    the record of one request, and its work
-queues.py      the elements that enter and leave lists and streams
-instruments.py the measurements that only a real process can take
 ports.py       what one mechanism needs of another, as protocols
 """

@@ -19,7 +19,10 @@ from random import Random
 
 from kvnode.config import Settings
 from kvnode.core.functions.registry import Functions
-from kvnode.core.state.activity import Activity
+from kvnode.core.metering.activity import Activity
+from kvnode.core.metering.counts import RequestCounts
+from kvnode.core.metering.queues import QueueMeter
+from kvnode.core.metering.unsupported import UnsupportedCommands
 from kvnode.core.state.budget import Budget
 from kvnode.core.state.caches import Caches
 from kvnode.core.state.contention import Contention
@@ -32,14 +35,11 @@ from kvnode.core.state.pagedkeys import PagedKeys
 from kvnode.core.state.peers import Peers
 from kvnode.core.state.promises import Promises
 from kvnode.core.state.questions import RANDOM_BITS, Questions
-from kvnode.core.state.queues import QueueMeter
 from kvnode.core.state.routes import Routes
 from kvnode.core.state.standing import Standing
-from kvnode.core.state.unsupported import UnsupportedCommands
 from kvnode.core.values.clock import HybridClock
 from kvnode.core.values.store import Store
 from kvnode.protocol.codec import MEMBER_PROTOCOL
-from kvnode.protocol.counts import RequestCounts
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import Millis, NodeId, WallMillis

@@ -22,6 +22,7 @@ from kvnode.core.functions.builtin import READ_STORED
 from kvnode.core.functions.content import NEEDS_PAGES, wants_pages
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.together import UNREADABLE
+from kvnode.core.metering.counts import DOOR_PREFIX
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Publishes
 from kvnode.core.tasks.scheduler import Coroutine, Steps, Tasks
@@ -37,7 +38,6 @@ from kvnode.core.transactions.queue import CommitQueue
 from kvnode.core.transactions.scripts import Scripts
 from kvnode.core.transactions.sizes import values_problem
 from kvnode.core.transactions.snapshots import CHANGING, Snapshots, replies_at_once
-from kvnode.protocol.counts import DOOR_PREFIX
 from kvnode.protocol.messages import Error, Failed, Put, Scanned, Written
 from kvnode.protocol.notifications import size_of, total_size_problem
 from kvnode.protocol.redis.databases import TABLES_HEADER

@@ -19,10 +19,10 @@ from kvnode import config
 from kvnode.auth.guard import Login
 from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.registry import Functions
+from kvnode.core.metering.counts import ClientUsage, CommandCounts, PortCounts
 from kvnode.fronts.common.asking import Known, Question, Run, Together
 from kvnode.fronts.common.barrier import Barrier, unread_keys
 from kvnode.fronts.common.pipeline import Packer, Pipeline
-from kvnode.protocol.counts import ClientUsage, CommandCounts, PortCounts
 from kvnode.protocol.notifications import Push, Topic
 
 TOO_LONG = Problem(

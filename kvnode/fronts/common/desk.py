@@ -45,6 +45,7 @@ from kvnode.fronts.common.asking import (
     Walk,
 )
 from kvnode.fronts.common.connection import Connection
+from kvnode.fronts.common.lookups import EMPTY, Lookups
 from kvnode.fronts.common.oversized import Oversized
 from kvnode.protocol import messages as m
 from kvnode.protocol.notifications import Disconnected, DoorReply, DoorRequest, Gap, Push
@@ -65,7 +66,6 @@ from kvnode.protocol.types import (
     expired,
 )
 
-EMPTY = Content(None)
 AS_TRANSACTION = Simple("as a transaction")
 """In place of a known reply: the run was sent as a transaction, which can use pages."""
 ASK_AGAIN = Simple("ask again")
@@ -74,46 +74,6 @@ ASK_AGAIN = Simple("ask again")
 Tell: TypeAlias = Callable[[Connection, Ask], Reply]
 """Answers what only the node itself knows."""
 ToNode: TypeAlias = m.Put | m.Transact | m.Get | m.Scan | m.Explain
-
-
-class Lookups(Struct):
-    """How many reads of a key found something, and how many did not."""
-
-    hits: int = 0
-    misses: int = 0
-
-    def count(self, connection: Connection, runs: Sequence[Run], replies: Reply) -> None:
-        """Count the replies to runs that were asked together."""
-        if type(replies) is not tuple:
-            return
-        for place, run in enumerate(runs):
-            if run.function in connection.lookups and place < len(replies):
-                self.count_one(connection.functions, run, replies[place])
-
-    def count_gets(self, replies: Sequence[Reply]) -> bool:
-        """Count the replies to GETs. Returns whether any is an error."""
-        kinds = list(map(type, replies))
-        hits = kinds.count(bytes)
-        self.hits += hits
-        if hits < len(kinds):
-            self.misses += replies.count(None)
-            return Problem in kinds
-        return False
-
-    def count_one(self, functions: Functions, run: Run, reply: Reply) -> None:
-        """Count one lookup. It has missed if it answers as it would without the key."""
-        if type(reply) is Problem:
-            return
-        if run.function in functions.paged:
-            absent = functions.paged[run.function](EMPTY, run.args, 0).reply
-        elif run.function == b"GET":
-            absent = None
-        else:
-            absent = functions.apply(run.function, run.args, EMPTY, 0).reply
-        if reply == absent:
-            self.misses += 1
-        else:
-            self.hits += 1
 
 
 class Errand(Struct, frozen=True, gc=False):

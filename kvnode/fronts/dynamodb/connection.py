@@ -18,12 +18,12 @@ import httptools
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.core.metering.counts import UNKNOWN_COMMAND
 from kvnode.fronts.common.connection import Guarded
 from kvnode.fronts.common.desk import Desk, Errand
 from kvnode.fronts.dynamodb.dates import amz_date, http_date, signed_at
 from kvnode.fronts.dynamodb.operations import OPERATIONS
 from kvnode.fronts.dynamodb.signatures import HttpRequest, authorize, unsigned
-from kvnode.protocol.counts import UNKNOWN_COMMAND
 from kvnode.protocol.dynamodb import errors
 from kvnode.protocol.dynamodb.errors import ApiError
 from kvnode.protocol.dynamodb.messages import TableReply, TableRequest

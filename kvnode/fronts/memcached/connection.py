@@ -16,6 +16,7 @@ from typing import Protocol
 from kvnode import config
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
 from kvnode.core.functions.content import Refused, is_too_large, too_large
+from kvnode.core.metering.counts import UNKNOWN_COMMAND
 from kvnode.fronts.common.asking import (
     Ask,
     Fan,
@@ -47,7 +48,6 @@ from kvnode.fronts.memcached.packets import REQUEST, Packet, Packets, ResponseSt
 from kvnode.fronts.memcached.tally import Tally
 from kvnode.fronts.memcached.text import STORAGE, CommandLine, Lines, error_line
 from kvnode.protocol.caches import RenewDeclarations
-from kvnode.protocol.counts import UNKNOWN_COMMAND
 
 MEMCACHED_VERSION = "1.6.18"
 """The version whose meaning this is. Libraries ask for it."""

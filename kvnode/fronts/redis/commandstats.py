@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 
 from kvnode import config
-from kvnode.protocol.counts import UNKNOWN_COMMAND, PortCounts
+from kvnode.core.metering.counts import UNKNOWN_COMMAND, PortCounts
 
 
 class CommandStats:

@@ -23,6 +23,7 @@ from kvnode import config
 from kvnode.core.functions import Problem, Reply, Simple
 from kvnode.core.functions.content import OK, SYNTAX, Refused, refused_read
 from kvnode.core.functions.integers import integer
+from kvnode.core.metering.counts import DELETING, OTHER_ERROR, UNKNOWN_COMMAND
 from kvnode.fronts.common.asking import (
     DEFAULT_QUORUMS,
     Ask,
@@ -49,7 +50,6 @@ from kvnode.fronts.redis.scripts.requests import EVALSHA, ScriptCache, pack_only
 from kvnode.fronts.redis.table import ON_KEYS, Handler, code_in
 from kvnode.fronts.redis.transaction import NOT_ON_KEYS, transaction
 from kvnode.fronts.redis.unsupported import ProbeRefusal, is_probe, reported_name
-from kvnode.protocol.counts import DELETING, OTHER_ERROR, UNKNOWN_COMMAND
 from kvnode.protocol.notifications import Push, Topic, Unsubscribe
 from kvnode.protocol.redis.databases import MARK, stored_key
 from kvnode.protocol.ring import hash_slot

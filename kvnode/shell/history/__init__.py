@@ -5,7 +5,6 @@ process.py    pauses of the process, and its processor time
 cgroup.py     the time that a CPU limit has cost
 conditions.py what is wrong with the node, and whom it does not hear
 links.py      probes and retransmissions, for each peer
-traffic.py    commands, errors and cost for each client; busy and contended keys
 summaries.py  several samples as one
 archive.py    the thread that saves and reads records, and knows how the last process ended
 database.py   the SQLite file, and its limits

@@ -18,10 +18,11 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.core.metering.instruments import Instruments, TimeSpent
+from kvnode.core.metering.record import RequestRecord
+from kvnode.core.metering.traffic import TrafficMeter, charge_commands
 from kvnode.core.node import Node
 from kvnode.core.state.budget import Background
-from kvnode.core.state.instruments import Instruments, TimeSpent
-from kvnode.core.state.metering import RequestRecord
 from kvnode.protocol.activity import ProcessPause, SlowRequest
 from kvnode.protocol.history import AskHistory, HistoryRows, ProbeReply
 from kvnode.protocol.measurements import COUNTERS, LinkFigures, NodeSample
@@ -35,7 +36,6 @@ from kvnode.shell.history.conditions import conditions_of, silent_peers
 from kvnode.shell.history.database import SAMPLE_SERIES, StoredRecord
 from kvnode.shell.history.links import LinkMeter
 from kvnode.shell.history.process import ProcessMeter
-from kvnode.shell.history.traffic import TrafficMeter, charge_commands
 from kvnode.shell.synctimer import SyncTimer, overlap_ms
 from kvnode.shell.transport import Transport
 

@@ -17,8 +17,8 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from kvnode.config import keystate
+from kvnode.core.metering.counts import COUNTER_PREFIX
 from kvnode.protocol.annotations import under_replicated
-from kvnode.protocol.counts import COUNTER_PREFIX
 from kvnode.protocol.dynamodb.errors import COUNTED, INTERNAL, THROTTLED, UNAVAILABLE
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.measurements import FAILED, KILLED, LinkFigures

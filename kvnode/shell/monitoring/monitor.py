@@ -17,10 +17,10 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from kvnode import config
+from kvnode.core.metering.outcomes import Outcomes
 from kvnode.core.node import Node
 from kvnode.core.state.caches import UNDECLARED
 from kvnode.core.state.outbox import Turn
-from kvnode.protocol.counts import Outcomes
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.ring import Ring

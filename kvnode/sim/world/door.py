@@ -18,13 +18,13 @@ import hiredis
 
 from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.content import OK
+from kvnode.core.metering.counts import DOOR_PREFIX, PortCounts
 from kvnode.fronts.common.asking import Ask
 from kvnode.fronts.common.connection import Connection
 from kvnode.fronts.common.desk import Desk
 from kvnode.fronts.dynamodb.connection import HttpConnection, HttpDesk, HttpDoor
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.redis.connection import RedisConnection
-from kvnode.protocol.counts import DOOR_PREFIX, PortCounts
 from kvnode.protocol.messages import Message
 from kvnode.protocol.types import Address, NodeId, WallMillis
 from kvnode.sim.judge.redis import NO_REPLY, ErrorReply, Told, Words

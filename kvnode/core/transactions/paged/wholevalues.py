@@ -20,12 +20,12 @@ from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.functions.paged.reader import DAMAGED
 from kvnode.core.functions.paged.whole import fits_one_value
 from kvnode.core.functions.stored import content_of
+from kvnode.core.metering.counts import DOOR_PREFIX
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Sends
 from kvnode.core.tasks.scheduler import Coroutine, Tasks
 from kvnode.core.transactions.copies import STALE_HEAD
 from kvnode.core.transactions.evaluator import Batch, Evaluator, MoreKeys, failure_of
-from kvnode.protocol.counts import DOOR_PREFIX
 from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
 from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.redis.kinds import HEAD

@@ -1,4 +1,4 @@
-"""The exact counts of client requests: by port, by client, and by outcome.
+"""The exact counts of client requests: by port and by client.
 
 Promises: a request counts once, at the node that its client sent it to, under the name of its command.
 Never: counts what a node asks for itself, or keeps a name that no protocol declares.
@@ -6,12 +6,10 @@ Never: counts what a node asks for itself, or keeps a name that no protocol decl
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from collections.abc import Callable
-from typing import Any, TypeAlias
+from collections import defaultdict
+from typing import TypeAlias
 
-from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Scan, Transact
-from kvnode.protocol.types import MODES
+from kvnode.protocol.messages import Get, Put, Scan, Transact
 
 DOOR_PREFIX = b"front:"
 """What the names of the clients of protocol ports begin with. Their connections count for them."""
@@ -22,11 +20,6 @@ COUNTER_PREFIX = "requests:"
 OTHER_ERROR = "other"
 DELETING = frozenset(("del", "unlink", "getdel", "delete", "md"))
 """Commands that count as one delete. A connection adds their further keys."""
-OUTCOMES = {0: "ok"} | {int(error): error.name.lower() for error in Error}
-ONLY_MODE: dict[type, str] = {Transact: "strong", Scan: "none"}
-"""The label `mode` of requests that name none."""
-TWO_VERSIONS = b"\x92"
-"""How msgpack begins an array of two. A record that sorts lower has at most one version."""
 
 CommandCounts: TypeAlias = defaultdict[str, int]
 
@@ -51,8 +44,6 @@ class RequestCounts:
         self.native: defaultdict[type, int] = defaultdict(int)
         self.doors: dict[str, PortCounts] = {}
         """By protocol. Whoever owns the connections sets this."""
-        self.collect: Callable[[], None] = lambda: None
-        """Brings their `by_name` up to date."""
 
     @property
     def total(self) -> int:
@@ -65,8 +56,7 @@ class RequestCounts:
         return total
 
     def counters(self) -> dict[str, int]:
-        """The total, and `requests:PROTOCOL:COMMAND` for each command that was received."""
-        self.collect()
+        """The total, and `requests:PROTOCOL:COMMAND` for each command that is collected."""
         ports = {protocol: counts.by_name for protocol, counts in self.doors.items()}
         native = {name: self.native.get(kind, 0) for kind, name in NATIVE_NAMES.items()}
         counters = {"requests": self.total}
@@ -114,38 +104,3 @@ class ClientUsage:
         total.reply_bytes += self.reply_bytes
         self.deletes = 0
         self.reply_bytes = 0
-
-
-class Outcomes:
-    """Answered requests by kind, mode and outcome."""
-
-    def __init__(self) -> None:
-        self._counts = {
-            kind: [[0] * (max(OUTCOMES) + 1) for _ in range(1 if kind in ONLY_MODE else len(MODES))]
-            for kind in NATIVE_NAMES
-        }
-        """Kind -> mode -> error, or 0 -> requests. Lists, because a tuple as a key costs twice the time."""
-        self.sibling_reads = 0
-        """Gets that were answered with concurrent versions."""
-
-    def count(self, request: Any, reply: Any) -> None:
-        """A request has got this reply."""
-        kind = type(request)
-        if kind not in NATIVE_NAMES:
-            return
-        by_error = self._counts[kind][0 if kind in ONLY_MODE else request.mode]
-        by_error[reply.error if type(reply) is Failed else 0] += 1
-        if type(reply) is Got and reply.record >= TWO_VERSIONS:
-            self.sibling_reads += 1
-
-    def totals(self) -> Counter[tuple[str, ...]]:
-        """Kind, mode and outcome -> requests. Every combination is there, also with 0."""
-        modes = {number: name for name, number in MODES.items()}
-        return Counter(
-            {
-                (NATIVE_NAMES[kind], ONLY_MODE.get(kind) or modes[mode], outcome): by_error[error]
-                for kind, by_mode in self._counts.items()
-                for mode, by_error in enumerate(by_mode)
-                for error, outcome in OUTCOMES.items()
-            }
-        )

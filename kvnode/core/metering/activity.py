@@ -14,78 +14,45 @@ A node that serves metrics times all, and counts their outcomes.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Iterable, Sequence
-from heapq import nlargest
-from itertools import repeat
-from typing import Any, Protocol
+from collections import defaultdict, deque
+from collections.abc import Callable, Sequence
+from typing import Any
 
 from kvnode import config
-from kvnode.core.state.instruments import Instruments
-from kvnode.core.state.metering import RequestRecord
+from kvnode.core.metering.instruments import ClientDirectory, Instruments, NodeState
+from kvnode.core.metering.outcomes import Outcomes
+from kvnode.core.metering.rates import KeySample, SampledRates
+from kvnode.core.metering.record import RequestRecord
+from kvnode.core.metering.slowlog import SlowRequestLog
+from kvnode.core.metering.stalls import DiskStalls
 from kvnode.protocol import activity as a
-from kvnode.protocol.counts import Outcomes
-from kvnode.protocol.messages import Failed, Get, Put, Scan, Transact
+from kvnode.protocol.messages import Get, Put, Scan, Transact
 from kvnode.protocol.redis.databases import STORED, stored_key
-from kvnode.protocol.transactions import SCRIPT
-from kvnode.protocol.types import STRONG, Address, Millis, WallMillis
+from kvnode.protocol.types import Address, Millis
 
 GOLDEN = 0.6180339887498949
-HTTP_ERROR = 400
 REQUESTS = frozenset((Get, Put, Transact, Scan))
 """Beside these, the message of a service counts if it has an `operation`."""
-KeySample = tuple[a.ClientLabel | None, int, bytes, bool, int, int]
-"""The client, the database, the key if there is one, whether it is written, the stride among requests,
-and the stride among the keys of its request. The product of the two is its weight."""
 TimedRequest = tuple[Millis, Any, RequestRecord | None]
 """When a request came, the request, and its record if it is metered."""
 
 
-class NodeState(Protocol):
-    """What is needed of `Local`."""
-
-    now: Millis
-    waiting_since: Millis
-
-    @property
-    def cluster_wall(self) -> WallMillis:
-        """The wall time on which the members agree."""
-
-
-class ClientDirectory:
-    """Who the clients are. Only the shell knows, and it overrides this."""
-
-    def identify(self, client: Address, rid: int) -> tuple[a.ClientLabel, int]:
-        """The sender of a request that is not answered yet, and its port."""
-        return a.ClientLabel(), 0
-
-    def command(self, client: Address, rid: int) -> bytes:
-        """The client's own name for a request that is not answered yet; empty if it is not known."""
-        return b""
-
-    def connected(self) -> Iterable[a.ClientLabel]:
-        """A label for each open connection."""
-        return ()
-
-
 class Activity:
-    """The samples and the slow log of one node."""
+    """The open requests of one node, and their samples."""
 
     def __init__(self, node: NodeState, reads: frozenset[bytes], slow_ms: int) -> None:
         """`reads` are the functions that change nothing."""
         self._node, self._reads, self._slow_ms = node, reads, float(slow_ms)
         self.directory = ClientDirectory()
         self.instruments = Instruments()
+        self.stalls = DiskStalls(node, lambda: self.instruments)
+        self.slow_log = SlowRequestLog(node, lambda: self.instruments, self.stalls)
         self.outcomes: Outcomes | None = None
         """Set on a node that serves metrics."""
         self.forwarded_work: dict[tuple[Address, int], int] = {}
         """Member and request that it has forwarded here -> the work so far, in microseconds."""
-        self.slow: deque[a.SlowRequest] = deque(maxlen=config.SLOW_REQUESTS_KEPT)
         self.timed: dict[Address, dict[int, TimedRequest]] = defaultdict(dict)
         """Client -> request id -> the request. Idle clients go after a second."""
-        self.commits: deque[tuple[int, Millis]] = deque()
-        """Turns whose writes are not durable yet, and when each began."""
-        self._stalls: deque[a.DiskStall] = deque(maxlen=config.DISK_STALLS_KEPT)
         self._items: dict[object, tuple[bytes, bool]] = {}
         """A service's request that is not answered yet -> its first key, and whether it writes."""
         self._samples: list[KeySample] = []
@@ -97,9 +64,6 @@ class Activity:
         """How many single requests pass before the next one is sampled."""
         self._stride, self._budget = 1, 0
         """When a second has more samples than the budget, the stride is checked."""
-        self._logged = self._logged_before = 0
-        """Slow requests since the boot, and up to this second."""
-        self._slowest = 0.0
 
     # ---- requests come ---------------------------------------------------------------------
 
@@ -209,7 +173,7 @@ class Activity:
         self._samples = []
         self._seconds.append((now, self._samples))
         self._next_second = now + 1_000
-        self._logged_before, self._slowest = self._logged, 0.0
+        self.slow_log.begin_second()
         for client, requests in list(self.timed.items()):
             if not requests or now - next(iter(requests.values()))[0] > config.TIMED_MS_MAX:
                 del self.timed[client]
@@ -222,9 +186,15 @@ class Activity:
         self, requests: Sequence[tuple[Address, Transact]], lua_us: Sequence[int], pages: int
     ) -> None:
         """A batch has run once. Each request has its own time in Lua, and a share of the pages."""
-        share_us = pages * config.PAGE_WORK_US // len(requests)
-        for (client, request), own_us in zip(requests, lua_us or repeat(0), strict=False):
-            self.add_work(client, request, own_us + share_us)
+        if pages:
+            share_us = pages * config.PAGE_WORK_US // len(requests)
+            lua_us = [*map(share_us.__add__, lua_us)] if lua_us else [share_us] * len(requests)
+        for (client, request), work_us in zip(requests, lua_us, strict=False):
+            if type(client) is str or work_us >= config.METERED_WORK_US:
+                self.add_work(client, request, work_us)
+            # The last case of `add_work`, without a call: each script comes through here.
+            elif (timed := self.timed[client].get(request.rid)) and timed[2] is not None:
+                timed[2].work_us += work_us
 
     def add_work(self, client: Address, request: Transact, work_us: int) -> None:
         """This node or a leader has worked for a request that is not answered yet."""
@@ -252,13 +222,13 @@ class Activity:
                 if self.outcomes is not None:
                     self.outcomes.count(request, reply)
                 took = self._node.now - began
-                if took >= self._slow_ms and self._has_room_in_log(took):
+                if took >= self._slow_ms and self.slow_log.has_room(took):
                     if record is None:
                         record = RequestRecord(
                             request, *self.directory.identify(client, reply.rid), 0
                         )
                     self._meter(client, record, reply, took)
-                    self._log(record)
+                    self.slow_log.add(record)
                 elif record is not None:
                     self._meter(client, record, reply, took)
                 if self._items and type(request) not in REQUESTS:
@@ -273,56 +243,6 @@ class Activity:
         record.finish(reply, took)
         if record.weight:
             self.instruments.on_request(record)
-
-    def committed(self, durable: int) -> None:
-        """The writes up to this turn are durable, and the first of `commits` is among them."""
-        commits = self.commits
-        took = self._node.now - commits[0][1]
-        while commits and commits[0][0] <= durable:
-            commits.popleft()
-        if took < config.DISK_STALL_MS:
-            return
-        if not self.instruments.disk_was_slow(self._node.now - took, self._node.now):
-            return
-        wall = self._node.cluster_wall
-        stall = a.DiskStall(wall - took, wall, took)
-        if self._stalls:
-            last = self._stalls[-1]
-            if stall.since_ms - last.until_ms < took and took / 2 <= last.commit_ms <= took * 2:
-                stall = a.DiskStall(self._stalls.pop().since_ms, wall, last.commit_ms)
-        self._stalls.append(stall)
-
-    def _all_stalls(self) -> tuple[a.DiskStall, ...]:
-        """The past ones, and the commit that is under way."""
-        wall = self._node.cluster_wall
-        took = self._node.now - self.commits[0][1] if self.commits else 0.0
-        if not self.instruments.disk_was_slow(self._node.now - took, self._node.now):
-            return tuple(self._stalls)
-        return (*self._stalls, a.DiskStall(wall - took, wall, took))
-
-    def _has_room_in_log(self, took: Millis) -> bool:
-        """When all requests are slow, a few in each second and the outliers are enough."""
-        enough = self._logged - self._logged_before >= config.SLOW_REQUESTS_PER_S
-        return not enough or took > self._slowest * config.SLOW_OUTLIER
-
-    def _log(self, record: RequestRecord) -> None:
-        took = record.took_ms
-        self._slowest = max(self._slowest, took)
-        entry = a.SlowRequest(
-            number=self._logged,
-            ended_ms=self._node.cluster_wall,
-            took_ms=took,
-            command=record.command or record.function,
-            key=record.key,
-            writes=record.writes,
-            waited_for=self._cause(record.request, record.function, took, writes=record.writes),
-            failed=type(record.reply) is Failed or getattr(record.reply, "status", 0) >= HTTP_ERROR,
-            client=record.client,
-            port=record.port,
-        )
-        self.slow.append(entry)
-        self.instruments.on_slow(entry)
-        self._logged += 1
 
     def _described(self, request: Any) -> tuple[bytes, bytes, bool]:
         """The name of a request, its first stored key, and whether it writes."""
@@ -343,72 +263,25 @@ class Activity:
                 return name, stored_key(request.db, steps[0].key), not names <= self._reads
         return request.operation.encode(), *self._items.get(request, (b"", False))
 
-    def _cause(self, request: Any, command: bytes, took: float, *, writes: bool) -> str:
-        node = self._node
-        wall = node.cluster_wall
-        spent = self.instruments.time_spent(node.now - took, node.now)
-        if 2 * spent.paused_ms >= took:
-            return a.PAUSE
-        # A read waits for the disk only if it shows a new write, and then it leaves with that commit.
-        with_commit = bool(self._stalls) and wall - self._stalls[-1].until_ms < config.DISK_STALL_MS
-        if (writes or with_commit) and a.disk_explains(self._all_stalls(), wall, took):
-            return a.DISK
-        if node.waiting_since and 2 * (node.now - node.waiting_since) >= took:
-            return a.QUEUE
-        if spent.cpu_ms >= config.CPU_BOUND_SHARE * took:
-            return a.CPU
-        if 2 * (spent.paused_ms + spent.cpu_ms + (spent.sync_ms if writes else 0)) >= took:
-            return a.UNKNOWN  # this node had a part in it, but no single cause stands out
-        if command == SCRIPT:
-            return a.SCRIPT
-        strong = type(request) is not Scan and getattr(request, "mode", STRONG) == STRONG
-        return a.REPLICAS_OR_LOCK if strong else a.REPLICAS
-
     # ---- reporting -------------------------------------------------------------------------
 
     def report(
         self, ask: a.AskHotKeys | a.AskActivity, partition_of: Callable[[bytes], int]
     ) -> a.ActivityReport:
         """The rates of the last seconds. Only `AskActivity` gets the clients and the slow log."""
-        now, window = self._node.now, config.ACTIVITY_WINDOW_S
-        seconds = [second for second in self._seconds if now - second[0] < window * 1_000]
-        lasted = max(window - 1, (now - seconds[0][0]) / 1_000 if seconds else 0)
-        weights: dict[bytes, list[int]] = {}
-        drawn: Counter[bytes] = Counter()
-        commands: Counter[a.ClientLabel] = Counter()
-        for _, samples in seconds:
-            for label, db, named, writes, stride, step in samples:
-                if label is not None:
-                    commands[label] += stride * step
-                if key := stored_key(db, named):
-                    weights.setdefault(key, [0, 0])[writes] += stride * step
-                    drawn[key] += 1
-        partitions: Counter[int] = Counter()
-        for key, both in weights.items():
-            partitions[partition_of(key)] += sum(both)
-        # A key that was drawn once or twice among many is chance, and its rate would be far too high.
-        known = [
-            key for key, n in drawn.items() if n >= min(sum(weights[key]), config.HOT_KEY_SAMPLES)
-        ]
-        hottest = nlargest(config.ACTIVITY_ROWS, known, key=lambda key: sum(weights[key]))
+        rates = SampledRates(self._seconds, self._node.now)
         whole = isinstance(ask, a.AskActivity)
         return a.ActivityReport(
             rid=ask.rid,
             wall_ms=self._node.cluster_wall,
-            samples=drawn.total(),
-            keys=tuple(a.KeyRate(key, *(n / lasted for n in weights[key])) for key in hottest),
-            partitions={partition: n / lasted for partition, n in partitions.items()},
-            clients=self._clients(commands, lasted) if whole else (),
-            slow=tuple(self.slow) if whole else (),
-            stalls=self._all_stalls() if whole else (),
+            samples=rates.drawn.total(),
+            keys=rates.hottest_keys(),
+            partitions=rates.by_partition(partition_of),
+            clients=rates.busiest_clients(self.directory.connected()) if whole else (),
+            slow=tuple(self.slow_log.entries) if whole else (),
+            stalls=self.stalls.recent() if whole else (),
             pauses=self.instruments.pauses() if whole else (),
         )
-
-    def _clients(self, commands: Counter[a.ClientLabel], lasted: float) -> tuple[a.ClientRate, ...]:
-        connections = Counter(self.directory.connected())
-        commands.update(dict.fromkeys(connections, 0))
-        busiest = commands.most_common(config.ACTIVITY_ROWS)
-        return tuple(a.ClientRate(label, n / lasted, connections[label]) for label, n in busiest)
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""

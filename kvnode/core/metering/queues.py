@@ -14,7 +14,7 @@ from heapq import nlargest, nsmallest
 
 from kvnode import config
 from kvnode.core.functions.flows import QueueFlow
-from kvnode.core.state.activity import NodeState
+from kvnode.core.metering.instruments import NodeState
 from kvnode.protocol.queues import (
     AskQueues,
     QueueInterval,

@@ -11,10 +11,10 @@ from collections import Counter
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.core.state.metering import RequestRecord
+from kvnode.core.metering.counts import NATIVE_NAMES, ClientUsage, PortCounts
+from kvnode.core.metering.record import RequestRecord
 from kvnode.protocol import requests as m
 from kvnode.protocol.activity import ClientLabel
-from kvnode.protocol.counts import NATIVE_NAMES, ClientUsage, PortCounts
 from kvnode.protocol.measurements import OTHER_CLIENTS, ClientFigures, KeyFigures, rounded_ms
 from kvnode.protocol.transactions import Transact
 

@@ -1,16 +1,47 @@
-"""The measurements that only a real process can take. The shell overrides this class.
+"""What metering needs from outside: the time, who the clients are, and a real process' measurements.
 
 Promises: a simulated node measures nothing. Never: changes what the node does.
 """
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections.abc import Iterable
+from typing import NamedTuple, Protocol
 
-from kvnode.core.state.metering import RequestRecord
-from kvnode.protocol.activity import ProcessPause, SlowRequest
+from kvnode.core.metering.record import RequestRecord
+from kvnode.protocol.activity import ClientLabel, ProcessPause, SlowRequest
 from kvnode.protocol.history import AskHistory, ProbeReply
-from kvnode.protocol.types import Address, Millis, NodeId
+from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
+
+
+class NodeState(Protocol):
+    """What is needed of `Local`."""
+
+    now: Millis
+    waiting_since: Millis
+
+    @property
+    def cluster_wall(self) -> WallMillis:
+        """The wall time on which the members agree."""
+
+
+class ClientDirectory:
+    """Who the clients are. Only the shell knows, and it overrides this."""
+
+    def identify(self, client: Address, rid: int) -> tuple[ClientLabel, int]:
+        """The sender of a request that is not answered yet, and its port."""
+        return ClientLabel(), 0
+
+    def command(self, client: Address, rid: int) -> bytes:
+        """The client's own name for a request that is not answered yet; empty if it is not known."""
+        return b""
+
+    def collect(self) -> None:
+        """Add what the connections have counted to their ports."""
+
+    def connected(self) -> Iterable[ClientLabel]:
+        """A label for each open connection."""
+        return ()
 
 
 class TimeSpent(NamedTuple):
