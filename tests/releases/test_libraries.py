@@ -53,7 +53,6 @@ def test_no_other_private_name_of_a_foreign_object_is_used() -> None:
     """A new one is dropped, or goes into `PRIVATE`."""
     known = {name for modules in PRIVATE.values() for names in modules.values() for name in names}
     known |= {"_asdict", "_exit", "_fields", "_make", "_replace"}  # public in the standard library
-    known.add("_runtime_param")  # of Typer; without it a command only starts more slowly
     wrong = [
         f"{path}:{node.lineno} {node.attr}"
         for path in SOURCES
@@ -96,7 +95,7 @@ def test_sqlitedict_has_the_internals_that_the_disk_worker_uses_and_is_pinned() 
 
 def test_typer_takes_the_quick_conversion() -> None:
     """Without it each command would load pydantic."""
-    assert all(isinstance(p._runtime_param, Plain) for p in tree_of().commands["exists"].params[:1])
+    assert isinstance(tree_of().commands["exists"].params[0].process_value, Plain)
 
 
 def test_only_those_libraries_have_an_upper_bound_and_the_image_pins_all() -> None:

@@ -4,9 +4,8 @@ Promises: strings, lists of them, whole numbers and flags are converted as typer
 of other types are left to typer. If typer changes inside, this module does nothing, and each command
 takes 70 ms longer.
 
-Typer 0.29 converts every parameter through a pydantic adapter, which it makes on first use and
-keeps in `_runtime_param`. This module puts a few lines of its own there first, which halves the
-start-up time.
+Typer converts every parameter through pydantic, whose import doubles the start-up time. So this module
+overrides the method `process_value`. It does that on each parameter, because typer takes no subclass.
 """
 
 from __future__ import annotations
@@ -19,14 +18,23 @@ from kvctl.cli.line.help import SETTINGS
 
 
 class Plain:
-    """A conversion with the methods that typer calls."""
+    """The `process_value` of one plain parameter."""
 
-    def __init__(self, kind: type, least: float | None, most: float | None) -> None:
+    def __init__(self, param: Any, kind: type, least: float | None, most: float | None) -> None:
+        self._param = param
         self._kind = kind
         self._least = least
         self._most = most
 
-    def coerce(self, value: Any, param: Any, ctx: Any) -> Any:
+    def __call__(self, ctx: Any, value: Any) -> Any:
+        """Convert a value, and pass it through the callback. Typer reports one that is missing."""
+        param = self._param
+        if param.required and value in (None, (), []):
+            return type(param).process_value(param, ctx, value)
+        value = self._coerce(value, param, ctx)
+        return value if param.callback is None else param.callback(ctx, param, value)
+
+    def _coerce(self, value: Any, param: Any, ctx: Any) -> Any:
         """Convert a word of the command line. Raises the usage error of typer."""
         if self._kind == list[str]:
             return () if value is None else list(value)
@@ -53,14 +61,10 @@ def quicken(command: Any) -> None:
     for param in (*command.params, command.get_help_option(typer.Context(command, **SETTINGS))):
         descriptor = getattr(param, "type_descriptor", None)
         kind = getattr(descriptor, "annotation", None)
-        if (
-            descriptor is None
-            or kind not in (str, int, bool, list[str])
-            or getattr(param, "_runtime_param", 0) is not None
-        ):
+        if descriptor is None or kind not in (str, int, bool, list[str]):
             continue
         info = descriptor.parameter_info
         if info.parser is None:
-            param._runtime_param = Plain(kind, info.min, info.max)
+            param.process_value = Plain(param, kind, info.min, info.max)
     for below in getattr(command, "commands", {}).values():
         quicken(below)
