@@ -304,7 +304,7 @@ def record(folder: Path, source: Path) -> None:
     """Write the missing fixtures with the code that is imported, which is that of `source`."""
     from tests.releases import surface
 
-    facts = {*surface.python(), *surface.commands(), *surface.settings()}
+    facts = {*surface.python(), *surface.commands(), *surface.settings(), *surface.metrics()}
     facts.update(tables(source), surface.exit_codes(source))
     recorded = (folder / "manifest.json").exists()
     with cluster(3):

@@ -175,6 +175,14 @@ def settings() -> Iterator[str]:
     yield from (f"keys.toml {name}" for name in (*ids, *getattr(optional("compat"), "KEY_IDS", ())))
 
 
+def metrics() -> Iterator[str]:
+    """The metrics of a node, and their labels. The first releases have none."""
+    if (PACKAGE.parent / "kvnode/shell/monitoring/metrics.py").exists():
+        for metric in import_module("kvnode.shell.monitoring.metrics").METRICS:
+            yield f"metric kvnode_{metric.name}"
+            yield from (f"metric kvnode_{metric.name} by {label}" for label in metric.labels)
+
+
 # ---- JSON --------------------------------------------------------------------------------------
 
 LINES = """

@@ -41,6 +41,11 @@ def test_every_setting_is_still_there() -> None:
     assert_kept(surface.settings(), "setting", "variable", "keys.toml")
 
 
+def test_every_metric_and_label_is_still_there() -> None:
+    """An alert on one that is gone would never fire."""
+    assert_kept(surface.metrics(), "metric")
+
+
 def test_the_examples_of_the_manual_keep_their_exit_codes() -> None:
     """`make test-docs` runs them. One that shows a failure stays in the manual; others may go."""
     today = set(surface.exit_codes(ROOT))
