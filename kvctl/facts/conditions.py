@@ -24,6 +24,7 @@ from kvctl.facts.health import (
 from kvctl.facts.quorums import of_cluster
 from kvctl.facts.shape import progress, progress_text
 from kvctl.output import suggest, tally
+from kvnode.protocol.checks import is_at_rest
 from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.types import NodeId
 
@@ -38,6 +39,8 @@ def ring_ready(cluster: ClusterReport) -> str:
     if not epoch_agreed(cluster):
         return "the nodes are on different epochs"
     ring = cluster.ring
+    if is_at_rest(ring):
+        return ""
     if ring.moves:
         return progress_text(progress(cluster))
     gone = [node for node in ring.leaving if node in silent(cluster)]
@@ -48,10 +51,7 @@ def ring_ready(cluster: ClusterReport) -> str:
         )
     if ring.leaving:
         return f"{', '.join(ring.leaving)} has handed over its partitions and is yet to leave"
-    wanted = min(ring.n, len(ring.members))
-    if any(len(set(owners)) < wanted for owners in ring.owners):
-        return f"a partition has fewer than {wanted} owners"
-    return ""
+    return f"a partition has fewer than {min(ring.n, len(ring.members))} owners"
 
 
 def hints_drained(cluster: ClusterReport) -> str:

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from msgspec import Struct
 
 from kvctl.output import Json, show, tally
+from kvnode.protocol.checks import changed_rack
 from kvnode.protocol.requests import ClusterReport, Racks
 from kvnode.protocol.ring import Member, Ring, majority
 from kvnode.protocol.shares import exact_shares, rack_limit, racks_suffice
@@ -74,10 +75,9 @@ def racks_text(losses: Sequence[RackLoss]) -> str:
 def changed_racks(cluster: ClusterReport) -> Racks:
     """The members that run with another `--rack` than the ring has. One without the flag keeps its rack."""
     return tuple(
-        (member.id, str(setting.value))
+        (member.id, rack)
         for member, report in zip(cluster.ring.members, cluster.reports, strict=True)
-        for setting in (report.settings if report else ())
-        if setting.name == "rack" and setting.value not in ("", member.rack)
+        if report and (rack := changed_rack(member, report))
     )
 
 

@@ -57,6 +57,7 @@ from kvctl.facts.tombstones import has_many_tombstones, tombstones_text
 from kvctl.output import show, suggest, tally
 from kvnode.config import CLOCK_AHEAD_MAX_MS, MUST_AGREE, SHOULD_AGREE, Settings, keystate
 from kvnode.protocol.annotations import under_replicated
+from kvnode.protocol.checks import depends_on_one_rack, repair_age, unbalanced_members
 from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.ring import majority
 
@@ -89,8 +90,6 @@ HELP = {
 UNKNOWN_FIELD = "expected key=, password=, old_password= or cert="
 """What a node of 0.4.0 says of a line with a scope."""
 STRAYS_NAMED = 10
-OFF_SHARE = 1.001
-"""How far the partitions of a member may be from its share, because partitions cannot be cut."""
 
 NOBODY: Mapping[str, str] = {}
 
@@ -362,12 +361,9 @@ def _ages(cluster: ClusterReport) -> list[tuple[float, str, str]]:
     """
     ages: list[tuple[float, str, str]] = []
     for r in reports_of(cluster):
-        if r.repair is not None and r.repair.oldest_ms:
-            ages.append((r.wall_ms - r.repair.oldest_ms, r.id, ""))
-        elif r.repair is not None and r.repair.since_ms:
-            ages.append((r.wall_ms - r.repair.since_ms, r.id, "its owners changed"))
-        elif r.repair is not None:
-            ages.append((r.uptime_ms, r.id, "its start"))
+        if r.repair is not None:
+            age, never = repair_age(r)
+            ages.append((age, r.id, never))
     return ages
 
 
@@ -461,10 +457,10 @@ def _balance(cluster: ClusterReport) -> Finding:
     text = f"{min(counts)}..{max(counts)} partitions per node" + " once the moves are done" * bool(
         cluster.ring.moves
     )
-    off = {node: held[node] for node, share in due.items() if abs(held[node] - share) > OFF_SHARE}
+    off = unbalanced_members(ring)
     if not off:
         return Finding("balance", OK, text)
-    worst = max(off, key=lambda node: abs(off[node] - due[node]))
+    worst = max(off, key=lambda node: abs(held[node] - due[node]))
     return Finding(
         "balance", WARN, f"{text}; {worst} has {held[worst]}, its share is {due[worst]:.0f}"
     )
@@ -481,11 +477,9 @@ def _racks(cluster: ClusterReport) -> list[Finding]:
     if len(losses) == 1:
         return [Finding("racks", OK, f"all copies are in rack {losses[0].name}")]
     text = racks_text(losses) + ", once the moves are done" * bool(cluster.ring.moves)
-    # With fewer than three copies the loss of any owner costs a quorum.
-    costly = any(loss.without_quorum for loss in losses) and min(map(len, ring.owners)) >= 3
-    return [
-        Finding("racks", WARN, text, racks_advice(ring)) if costly else Finding("racks", OK, text)
-    ]
+    if depends_on_one_rack(ring):
+        return [Finding("racks", WARN, text, racks_advice(ring))]
+    return [Finding("racks", OK, text)]
 
 
 def _messages(cluster: ClusterReport) -> Finding:

@@ -34,7 +34,10 @@ from kvctl.output import show, suggest
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ChangeKind, ClusterReport, Plan
 from kvnode.protocol.ring import Member, Ring
-from kvnode.protocol.shares import exact_shares, full_racks
+from kvnode.protocol.shares import full_racks
+from kvnode.protocol.shares import replicas as replicas
+from kvnode.protocol.shares import settled as settled
+from kvnode.protocol.shares import shares as shares
 from kvnode.protocol.types import NodeId
 
 ROUGHLY = 0.05
@@ -107,30 +110,6 @@ def transfers(ring: Ring) -> Iterator[Transfer]:
         lost = [ids[i] for i in now if i not in move.owners]
         for taker, giver in zip_longest(gained, lost):
             yield Transfer(move.partition, giver, taker)
-
-
-def settled(ring: Ring) -> Ring:
-    """The ring as it will be when all its moves are done. Members that leave own nothing then."""
-    owners = list(ring.owners)
-    for move in ring.moves:
-        owners[move.partition] = move.owners
-    return msgspec.structs.replace(ring, owners=tuple(owners), moves=())
-
-
-def replicas(ring: Ring) -> dict[NodeId, int]:
-    """How many partitions each member owns."""
-    counts = [0] * len(ring.members)
-    for owners in ring.owners:
-        for i in owners:
-            counts[i] += 1
-    return {member.id: count for member, count in zip(ring.members, counts, strict=True)}
-
-
-def shares(ring: Ring) -> dict[NodeId, float]:
-    """How many partitions each member should own, without those that are leaving."""
-    stays = [member for member in ring.members if member.id not in ring.leaving]
-    found = exact_shares(stays, ring.q, min(ring.n, len(stays)))
-    return {member.id: float(share) for member, share in zip(stays, found, strict=True)}
 
 
 # ---- a plan --------------------------------------------------------------------------------

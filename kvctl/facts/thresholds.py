@@ -11,7 +11,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 
 from kvctl.output import show, tally
-from kvnode.config import CLOCKS_APART_MS, Settings, keystate
+from kvnode.config import CLOCKS_APART_MS, Settings
+from kvnode.protocol.checks import REPAIR_WARN_MS as REPAIR_WARN_MS
+from kvnode.protocol.checks import credential_problems
 from kvnode.protocol.measurements import NodeSample
 from kvnode.protocol.reports import NodeReport
 
@@ -21,10 +23,6 @@ apart, so a smaller difference need not come from the clocks."""
 
 DISK_WARN_BYTES = 512 * 1024 * 1024
 """A disk with less free space is worth a warning."""
-
-REPAIR_WARN_MS = 10 * Settings().repair_interval_ms
-"""A partition that was not compared for longer is worth a warning: it has missed ten rounds, so
-something prevents them."""
 
 REPAIR_FAIL_MS = Settings().grace_ms
 """A partition that was not compared for longer is a failure: its tombstones cannot be reaped, and a
@@ -70,31 +68,8 @@ def key_problems(report: NodeReport) -> Iterator[tuple[bool, str]]:
     """Whether clients are locked out by it already, and the problem. Nodes with the same problem
     give the same text.
     """
-    state = {setting.name: setting.value for setting in report.settings}
-    now = report.wall_ms // 1000
-    client = state.get(keystate.CLIENT_CERT)
-    certificates = {
-        (keystate.CERT_BEGINS, keystate.CERT_ENDS): "the server certificate",
-        (keystate.CLIENT_CERT_BEGINS, keystate.CLIENT_CERT_ENDS): f"the certificate of {client}",
-    }
-    for (start, name), which in certificates.items():
-        ends = state.get(name)
-        if not isinstance(ends, int):
-            continue
-        if now > ends:
-            yield name == keystate.CERT_ENDS, f"{which} expired on {_date(ends)}"
-        elif keystate.expires_soon(int(state.get(start, 0)), ends, now):
-            yield False, f"{which} expires on {_date(ends)}"
-    begins = state.get(keystate.CERT_BEGINS)
-    if isinstance(begins, int) and now < begins:
-        yield True, f"the server certificate is not valid before {_date(begins)}"
-    if keystate.RELOAD_PROBLEM in state:
-        yield False, f"the last reload failed, and {state[keystate.RELOAD_PROBLEM]}"
-    if keystate.OTHER_CLUSTER_KEY in state:
-        used, other = (
-            str(state[n])[:8] for n in (keystate.CLUSTER_KEY, keystate.OTHER_CLUSTER_KEY)
-        )
-        yield False, f"the cluster's key is being changed: {used} is used, {other} is trusted too"
+    for text, date_s, locks_out in credential_problems(report):
+        yield locks_out, text if date_s is None else f"{text} {_date(date_s)}"
 
 
 def _date(seconds: int) -> str:

@@ -38,7 +38,11 @@ SAMPLE_LEADERS = 3
 SAMPLE_LINKS = 16
 """Of more links, a sample has the worst."""
 SAMPLE_QUEUES = 8
-"""Of more lists in use, a sample has the longest."""
+"""Of more lists in use, a sample has the longest. More streams take turns."""
+SAMPLE_STREAM_ENTRIES_MIN = 100
+"""The backlog of a shorter stream is not read."""
+SAMPLE_CONNECTION_CHECKS = 256
+"""Native connections of which one sample asks the kernel whether they are still open."""
 METERED_MAX = 1_024
 """Clients, and keys, that are told apart during one sample. Further clients count as one."""
 METERED_STEPS = 32

@@ -53,6 +53,7 @@ from kvnode.core.state.outbox import Turn
 from kvnode.core.tasks.api import MakeService
 from kvnode.core.topology.addresses import starts_displaced
 from kvnode.core.topology.gate import GATED, OF_STRANGERS
+from kvnode.core.transactions.paged.backlogs import StreamBacklogs
 from kvnode.core.transfer.wiring import Transfers
 from kvnode.core.values.hashtree import span_of
 from kvnode.protocol import messages as m
@@ -115,6 +116,7 @@ class Node:
         self._tasks = tasks = self._reception.tasks
         self.services = [make(local, tasks, lambda: self.fault_desk.faults) for make in services]
         self._evictor = Evictor(local, tasks, self._registering.reaper.revisit)
+        self.backlogs = StreamBacklogs(local, tasks, self._reception.transactions.queue.evaluator)
         self._wire_healing()
         self._wire_topology(ballots, as_member, keys=lambda: vitals().live_rows)
         self._declarations = Declarations(

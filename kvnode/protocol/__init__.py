@@ -30,5 +30,6 @@ activity.py      hot keys, slow requests and clients
 queues.py        the traffic and backlog of lists and streams
 measurements.py  the samples and starts of a node's history
 history.py       the messages that fetch a history, and the probes that time links
+checks.py        the decisions that `kvctl check` and the history share
 shares.py        how many partitions each member should own, by its weight
 """

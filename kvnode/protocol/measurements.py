@@ -46,8 +46,13 @@ class NodeCondition(StrEnum):
     OVERSIZED_WRITES = "sizes"
     OTHER_SETTINGS = "settings"
     CREDENTIALS = "keys"
-    REPAIR_PAUSED = "repair age"
+    REPAIR_LATE = "repair age"
     MISSING_COPIES = "copies"
+    RING_CHANGING = "ring agreed"
+    UNBALANCED = "balance"
+    RACKS = "racks"
+    HINTS = "hints"
+    NEEDS_REPAIR = "needs repair"
 
 
 def rounded_ms(ms: float) -> float:
@@ -214,6 +219,14 @@ class NodeSample(Struct, frozen=True, array_like=True, kw_only=True):
     """The same for what was wrong with this node, by the values of `NodeCondition`."""
     queues: dict[bytes, int] = {}
     """The lengths of the longest lists that it has lately changed, by their stored keys."""
+    stream_backlogs: dict[bytes, int] = {}
+    """For some streams in use, the entries that the slowest group has yet to get or acknowledge."""
+    native_connections: int = 0
+    """Those of clients to the node's own port, at the end."""
+    epoch: int = 0
+    """Of its ring at the end; 0 if it was no member."""
+    version: str = "0.5.0"
+    """The release that took the sample. Only that one does not say so."""
 
     @property
     def seconds(self) -> float:

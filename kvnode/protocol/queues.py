@@ -6,7 +6,7 @@ reports of all nodes add up. Never: carries an element.
 
 from __future__ import annotations
 
-from msgspec import Struct
+from msgspec import Struct, msgpack
 
 from kvnode.protocol.redis.databases import Database
 from kvnode.protocol.rules import EpochRule, Role, Rules
@@ -82,3 +82,12 @@ class QueueState(Struct, frozen=True, array_like=True, gc=False):
     kind: int
     length: int
     groups: tuple[GroupBacklog, ...] = ()
+
+
+def groups_in(replies: bytes) -> tuple[GroupBacklog, ...]:
+    """The groups in the packed replies of a single `READ_QUEUE`. An error has none."""
+    match msgpack.decode(replies):
+        case [bytes(state)]:
+            return msgpack.decode(state, type=QueueState).groups
+        case _:
+            return ()

@@ -15,7 +15,10 @@ from collections import Counter
 from collections.abc import Sequence
 from fractions import Fraction
 
-from kvnode.protocol.ring import Member, majority
+from msgspec.structs import replace
+
+from kvnode.protocol.ring import Member, Ring, majority
+from kvnode.protocol.types import NodeId
 
 
 def exact_shares(members: Sequence[Member], q: int, copies: int) -> list[Fraction]:
@@ -29,6 +32,30 @@ def exact_shares(members: Sequence[Member], q: int, copies: int) -> list[Fractio
         for i, share in zip(host, inside, strict=True):
             shares[i] = share
     return shares
+
+
+def settled(ring: Ring) -> Ring:
+    """The ring as it will be when all its moves are done. Members that leave own nothing then."""
+    owners = list(ring.owners)
+    for move in ring.moves:
+        owners[move.partition] = move.owners
+    return replace(ring, owners=tuple(owners), moves=())
+
+
+def replicas(ring: Ring) -> dict[NodeId, int]:
+    """How many partitions each member owns."""
+    counts = [0] * len(ring.members)
+    for owners in ring.owners:
+        for i in owners:
+            counts[i] += 1
+    return {member.id: count for member, count in zip(ring.members, counts, strict=True)}
+
+
+def shares(ring: Ring) -> dict[NodeId, float]:
+    """How many partitions each member should own, without those that are leaving."""
+    stays = [member for member in ring.members if member.id not in ring.leaving]
+    found = exact_shares(stays, ring.q, min(ring.n, len(stays)))
+    return {member.id: float(share) for member, share in zip(stays, found, strict=True)}
 
 
 def rack_limit(copies: int) -> int:

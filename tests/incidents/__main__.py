@@ -10,6 +10,7 @@ import argparse
 import json
 import os
 import secrets
+import subprocess
 import sys
 import tempfile
 import time
@@ -20,6 +21,7 @@ from random import Random
 
 from tests.hosts.network import Network, why_not_here
 from tests.incidents.causes import CALM_S, CAUSES, CLIENT_NAMES, Draw, Truth
+from tests.incidents.saved import file_name
 from tests.incidents.stage import NODES, Stage
 
 ROUNDS = 4
@@ -38,8 +40,7 @@ def cause_and_ask(stage: Stage, cause: str, draw: Draw, *, restart: bool) -> tup
         if restart:
             next(steps, None)
             stage.restart_all()
-        since = ["--since", f"{time.monotonic() - stage.ask_from:.0f}s"] if stage.ask_from else []
-        answer = stage.kvctl("diagnose", *since, "-o", "json")
+        answer = stage.kvctl("diagnose", "--since", f"{stage.asked_s}s", "-o", "json")
         next(steps, None)
     return truth, answer
 
@@ -53,8 +54,8 @@ def run(cause: str, seed: int, number: int, keep: Path | None) -> bool:
         stage = Stage(network)
         truth, answer = cause_and_ask(stage, cause, draw, restart=restart)
         if keep is not None:
-            name = "_".join([cause.replace(" ", "-"), str(seed), str(number), *truth.subjects])
-            stage.python("tests.incidents.saved", "--fetch", keep.resolve() / name)
+            path = keep.resolve() / file_name(cause, seed, number, truth.subjects)
+            stage.python("tests.incidents.saved", "--fetch", stage.asked_s, path)
     findings = json.loads(answer)["findings"]
     named = [(finding["rule"], tuple(sorted(finding["subjects"]))) for finding in findings]
     right = named[:1] == [(cause, truth.subjects)]
@@ -84,7 +85,7 @@ def main() -> int:
         for cause in causes:
             try:
                 found[cause] += run(cause, args.seed, number, args.keep)
-            except AssertionError as error:
+            except (AssertionError, subprocess.TimeoutExpired) as error:
                 print(f"MISS {cause}: the run failed: {error}")
             sys.stdout.flush()
     for cause in causes:

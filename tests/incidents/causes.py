@@ -17,7 +17,8 @@ from typing import NamedTuple, TypeAlias
 import psutil
 
 from kvctl.facts.diagnosis.timeline import ONGOING_MS
-from tests.incidents.stage import NODES, Stage, running
+from tests.hosts.network import ip4
+from tests.incidents.stage import NODES, OPERATOR, Stage, running
 
 CALM_S, INCIDENT_S = 5, 13
 CLIENT_NAMES = ("billing", "reports", "cron", "search", "mailer", "importer")
@@ -290,6 +291,16 @@ def full_cache(stage: Stage, draw: Draw) -> Steps:
 def failed_check(stage: Stage, draw: Draw) -> Steps:
     stage.start_all()
     yield None
+    if draw.variant:
+        stage.hosts[draw.node].env["KVNODE_RACK"] = "east"
+        stage.restart(draw.node)
+        stage.ask_from = time.monotonic() + 2  # with a third start, this would be a restart loop
+        time.sleep(INCIDENT_S)
+        del stage.hosts[draw.node].env["KVNODE_RACK"]
+        stage.restart(draw.node)
+        recover(stage)
+        yield Truth("ran in another rack than the ring has", (draw.node,))
+        return
     stage.kvctl("repair", "pause")
     time.sleep(INCIDENT_S)
     stage.kvctl("repair", "resume")
@@ -300,6 +311,12 @@ def failed_check(stage: Stage, draw: Draw) -> Steps:
 def connection_leak(stage: Stage, draw: Draw) -> Steps:
     stage.start_all()
     yield None
+    if draw.variant:
+        per_s = draw.rng.randint(9, 12)
+        with stage.client("leak_native", per_s):
+            time.sleep(INCIDENT_S + CALM_S)
+            yield Truth(f"makes {per_s} Python clients a second", (ip4(OPERATOR),))
+        return
     per_s = draw.rng.randint(20, 35)
     with stage.client("leak", draw.node, draw.client, per_s):
         time.sleep(INCIDENT_S + CALM_S)
@@ -319,10 +336,11 @@ def growing_queue(stage: Stage, draw: Draw) -> Steps:
     stage.start_all()
     yield None
     key = f"jobs:{draw.client}"
-    popped = 4 if draw.variant else 0
-    with stage.client("backlog", draw.node, key, popped):
+    popped = draw.rng.choice((0, 2))
+    program, added = ("lag", "5 entries of a stream") if draw.variant else ("backlog", "10 jobs")
+    with stage.client(program, draw.node, key, popped):
         time.sleep(2 * INCIDENT_S)
-        yield Truth(f"{popped} of every 10 jobs are taken", (key,))
+        yield Truth(f"{popped} of every {added} are taken", (key,))
 
 
 CAUSES: dict[str, Callable[[Stage, Draw], Steps]] = {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import random
+import resource
 import socket
 import sys
 import threading
@@ -17,6 +18,7 @@ from typing import Any
 import redis
 
 from kvctl import Client
+from kvctl.client.errors import KvError
 from tests.hosts.network import ip4
 from tests.incidents.stage import ENDPOINTS, NODES, OPERATOR, REDIS_PORT
 
@@ -167,6 +169,34 @@ def backlog(node: str, key: str, popped: str) -> None:
     repeat(step, 0.1)
 
 
+def lag(node: str, key: str, taken: str) -> None:
+    """Add five entries to a stream at a time, of which its group takes fewer."""
+    server = connect(node, "jobs")
+    server.xgroup_create(key, "workers", mkstream=True)
+
+    def step() -> None:
+        transaction = server.pipeline()
+        for number in range(5):
+            transaction.xadd(key, {"job": number})
+        if int(taken):
+            transaction.xreadgroup("workers", "first", {key: ">"}, int(taken), noack=True)
+        transaction.execute()
+
+    repeat(step, 0.1)
+
+
+def leak_native(per_s: str) -> None:
+    """Make a Python client for each request, and close none."""
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    clients = []
+    while True:
+        clients.append(Client(ENDPOINTS))
+        with suppress(KvError):
+            clients[-1].get("banner")
+        time.sleep(1 / float(per_s))
+
+
 def leak(node: str, name: str, per_s: str) -> None:
     """Open a connection for each request, and close none."""
     servers = []
@@ -212,7 +242,7 @@ def spin(core: str) -> None:
 
 PROGRAMS: tuple[Callable[..., None], ...] = (
     *(ordinary, sessions, rows, delete, mistaken, expensive),
-    *(contend, flood, overfill, backlog, leak, deaf, congest, fill, spin),
+    *(contend, flood, overfill, backlog, lag, leak, leak_native, deaf, congest, fill, spin),
 )
 
 if __name__ == "__main__":

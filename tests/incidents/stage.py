@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from kvctl.operate.diagnose import RECENT_S
 from tests.hosts.network import Network, ip4
 
 NODES = {"n1": 1, "n2": 2, "n3": 3}
@@ -27,6 +28,11 @@ class Stage:
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         self.ask_from: float | None = None
         """Where the diagnosis begins, if the preparation is an incident of its own."""
+
+    @property
+    def asked_s(self) -> int:
+        """How far the diagnosis looks back."""
+        return round(time.monotonic() - self.ask_from) if self.ask_from else RECENT_S
 
     def start(self, *names: str) -> None:
         """Start nodes, and wait until they listen."""
@@ -50,6 +56,12 @@ class Stage:
         """Start the nodes, and wait until they agree on the ring."""
         self.start(*NODES)
         self.kvctl("wait", "ring-ready")
+
+    def restart(self, name: str) -> None:
+        """Stop one node, and start it."""
+        self.processes[name].terminate()
+        self.processes[name].wait(WAIT_S)
+        self.start(name)
 
     def restart_all(self) -> None:
         """Stop all nodes, and then start them."""

@@ -6,6 +6,8 @@ import pytest
 import redis
 
 from kvctl.testing import cluster
+from kvnode import config
+from kvnode.protocol.redis.databases import stored_key
 from tests.conftest import eventually
 
 
@@ -54,3 +56,24 @@ def test_errors_inside_exec_count_and_probes_do_not(door):
         with pytest.raises(redis.ResponseError):
             door.execute_command(probe)
     assert door.info("errorstats") == {"errorstat_WRONGTYPE": {"count": 2}}
+
+
+def test_samples_have_the_backlog_of_each_stream_with_a_group(running):
+    client = running.client(timeout=30)
+    names = [b"jobs:%d" % number for number in range(config.SAMPLE_QUEUES + 1)]
+    fill = "for i = 1, 150 do redis.call('XADD', KEYS[1], '*', 'job', i) end"
+    with redis.from_url(running.redis_url, socket_timeout=60) as server:
+        server.select(3)
+        for name in (*names, b"log"):
+            server.eval(fill, 1, name)
+        for name in names:
+            server.xgroup_create(name, "done", "$")
+            server.xgroup_create(name, "slow", "0")
+            server.xreadgroup("slow", "first", {name: ">"}, 20, noack=True)
+            server.xreadgroup("slow", "first", {name: ">"}, 7)
+
+    def backlogs():
+        samples = client.admin.history(0, timeout=30).nodes["n1"].samples
+        return {key: count for sample in samples for key, count in sample.stream_backlogs.items()}
+
+    assert eventually(lambda: backlogs() == {stored_key(3, name): 130 for name in names}, 60)

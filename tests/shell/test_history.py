@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
+import socket
 import threading
-from contextlib import closing
+from contextlib import ExitStack, closing
 from random import Random
 
 import pytest
@@ -18,12 +19,14 @@ from kvnode.protocol.measurements import OTHER_CLIENTS, ClientFigures, NodeSampl
 from kvnode.protocol.messages import Event
 from kvnode.shell.history.archive import FILE, Archive, HistoryRead
 from kvnode.shell.history.cgroup import CpuThrottling
+from kvnode.shell.history.connections import NativeConnections
 from kvnode.shell.history.links import PeerProbes
 from kvnode.shell.history.process import CpuReading, ProcessMeter
 from kvnode.shell.history.recorder import UNREAD, Recorder
 from kvnode.shell.history.summaries import leading_clients
 from kvnode.shell.synctimer import SyncTimer
 from kvnode.shell.transport import Transport
+from kvnode.shell.unread import Line
 from tests.harness.core.hand import Hand
 
 T0, HOUR = 1_800_000_000_000, 3_600_000
@@ -81,7 +84,7 @@ def test_a_flood_keeps_within_the_size_and_displaces_no_other_series(tmp_path, m
 
 
 def test_summaries_stand_in_for_samples_that_had_to_make_room(tmp_path, monkeypatch):
-    monkeypatch.setattr(config, "HISTORY_BYTES", 64_000)
+    monkeypatch.setattr(config, "HISTORY_BYTES", 72_000)
     archive = Archive(tmp_path, 1)
     save(archive, map(sample, range(600)))
     history = read(archive)
@@ -231,3 +234,17 @@ def test_throttling_is_read_from_the_own_cgroup(tmp_path, groups, folder, stat, 
         (tmp_path / name).parent.mkdir(parents=True)
         (tmp_path / name).write_text(text + "\n")
     assert CpuThrottling(tmp_path).total_ms() == expected_ms
+
+
+def test_closed_native_connections_are_noticed_in_turns(monkeypatch):
+    monkeypatch.setattr(config, "SAMPLE_CONNECTION_CHECKS", 2)
+    connections = NativeConnections()
+    with socket.create_server(("127.0.0.1", 0)) as server, ExitStack() as stack:
+        ends = [
+            stack.enter_context(socket.create_connection(server.getsockname())) for _ in range(6)
+        ]
+        lines = [Line(end.fileno()) for end in ends]
+        for line in lines[1:]:  # The first is a member's, which gets no replies.
+            line.sent = 1
+        assert connections.clients(lines) == [ClientLabel("native", "127.0.0.1")] * 5
+    assert [len(connections.clients(lines)) for _ in range(4)] == [3, 1, 0, 0]

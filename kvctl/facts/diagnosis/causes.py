@@ -12,6 +12,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kvctl.client.admin.history import ClusterHistory
 from kvctl.facts.advice import elsewhere
@@ -26,7 +27,7 @@ from kvctl.facts.diagnosis import (
     unexplained,
 )
 from kvctl.facts.diagnosis.timeline import Episode, Incident, Timeline, latency_ms
-from kvctl.facts.diagnosis.wording import clock, duration
+from kvctl.facts.diagnosis.wording import clock, duration, listed
 from kvctl.facts.evidence import Evidence
 from kvctl.facts.health import span
 from kvctl.facts.rules import FAIL, NOBODY, NOTE, WARN, Finding
@@ -72,10 +73,15 @@ RULES = (
     HistoryRule("full disk", checks.full_disks),
     HistoryRule("filling disk", machines.filling_disks),
     HistoryRule("full cache", checks.full_caches),
-    HistoryRule("failed check", checks.failed_checks),
+    HistoryRule("failed check", checks.failed_checks, (*MACHINES, "full disk")),
     HistoryRule("mass removal", clients.mass_removals),
     HistoryRule("expensive client", clients.expensive_clients, ("mass removal",)),
     HistoryRule("contended key", load.contended_keys, (*MACHINES, "expensive client")),
+    HistoryRule(
+        "expensive client",
+        clients.slow_clients,
+        (*MACHINES, "mass removal", "expensive client", "contended key"),
+    ),
     HistoryRule(
         "overload",
         load.overloads,
@@ -109,6 +115,11 @@ class RootCause(NamedTuple):
     incident: Incident
     symptoms: list[Incident]
 
+    @property
+    def is_reported(self) -> bool:
+        """Whether it becomes a finding."""
+        return bool(self.symptoms) or not self.incident.needs_symptom
+
 
 def notes(
     history: ClusterHistory, racks: Mapping[str, str] = NOBODY, *, local: bool = True
@@ -117,7 +128,7 @@ def notes(
     timeline = Timeline(history, racks)
     repeats: defaultdict[object, list[RootCause]] = defaultdict(list)
     for cause in _root_causes(timeline):
-        repeats[cause.rule, cause.incident.subjects].append(cause)
+        repeats[cause.rule, cause.incident.subjects, cause.incident.kind].append(cause)
     found = []
     for causes in repeats.values():
         *earlier, latest = sorted(causes, key=lambda cause: cause.incident.episode.ended_ms)
@@ -168,43 +179,57 @@ def _root_causes(timeline: Timeline) -> list[RootCause]:
     for rule in RULES:
         possible = [cause for cause in causes if cause.rule in rule.explained_by]
         for incident in rule.find(timeline):
-            if rule.name == UNEXPLAINED and _has_cause(incident, causes):
+            if rule.name == UNEXPLAINED:
+                _add_rise(incident, causes)
                 continue
             explaining = [cause for cause in possible if _explains(cause.incident, incident)]
             if not explaining:
                 causes.append(RootCause(rule.name, incident, []))
             elif not incident.needs_symptom:
                 explaining[0].symptoms.append(incident)
-    return [cause for cause in causes if cause.symptoms or not cause.incident.needs_symptom]
+    return [cause for cause in causes if cause.is_reported]
 
 
 def _explains(cause: Incident, symptom: Incident) -> bool:
-    return not (cause.harmless or symptom.independent) and _covers(cause.episode, symptom.episode)
-
-
-def _has_cause(rise: Incident, causes: Iterable[RootCause]) -> bool:
-    """Whether other incidents fill much of the time in which latency or errors were high."""
-    episodes = [cause.incident.episode for cause in causes if not cause.incident.harmless]
-    shared_ms = sum(
-        episode.length_ms + 2 * SYMPTOM_SLACK_MS
-        for episode in episodes
-        if episode.overlaps(rise.episode)
-    )
-    return 2 * shared_ms >= rise.episode.length_ms
-
-
-def _covers(cause: Episode, symptom: Episode) -> bool:
-    if symptom.began_ms < cause.began_ms - SYMPTOM_SLACK_MS:
+    if cause.harmless or symptom.independent:
         return False
-    if symptom.length_ms < cause.length_ms / 4:  # Most of the time, the cause had no such effect.
+    return _covers(cause.episode, symptom.episode, symptom.lingers_ms)
+
+
+def _add_rise(rise: Incident, causes: list[RootCause]) -> None:
+    """A rise of latency or errors is unexplained, unless other incidents fill half of its time."""
+
+    def shared_ms(cause: RootCause) -> int:
+        episode = cause.incident.episode
+        began_ms = max(episode.began_ms - SYMPTOM_SLACK_MS, rise.episode.began_ms)
+        return min(episode.ended_ms + SYMPTOM_SLACK_MS, rise.episode.ended_ms) - began_ms
+
+    possible = [cause for cause in causes if not cause.incident.harmless and shared_ms(cause) > 0]
+    if 2 * sum(map(shared_ms, possible)) < rise.episode.length_ms:
+        sentence = f"{rise.sentence}, and no rule explains that"
+        causes.append(RootCause(UNEXPLAINED, replace(rise, sentence=sentence), []))
+    elif not (rise.minor or any(cause.is_reported for cause in possible)):
+        max(possible, key=shared_ms).symptoms.append(rise)
+
+
+def _covers(cause: Episode, symptom: Episode, lingers_ms: int) -> bool:
+    delay_ms = symptom.began_ms - cause.began_ms
+    if not -SYMPTOM_SLACK_MS <= delay_ms <= cause.length_ms + SYMPTOM_SLACK_MS:
         return False
-    return cause.ongoing or symptom.ended_ms <= cause.ended_ms + SYMPTOM_SLACK_MS
+    if delay_ms > SYMPTOM_SLACK_MS and symptom.length_ms < cause.length_ms / 4:
+        return False  # At first, and most of the time, the cause had no such effect.
+    return cause.ongoing or symptom.ended_ms <= cause.ended_ms + SYMPTOM_SLACK_MS + lingers_ms
 
 
 def _finding(timeline: Timeline, cause: RootCause, times: int, *, local: bool) -> Finding:
     incident = cause.incident
     episode = incident.episode
     evidence = list(incident.evidence)
+    shown = {each.title for each in evidence}
+    if failed := [
+        f"'{rule}'" for rule in checks.failed_during(timeline, episode) if rule not in shown
+    ]:
+        evidence.append(Evidence(f"meanwhile a check would have reported {listed(failed)}"))
     for symptom in cause.symptoms[:SYMPTOMS_SHOWN]:
         evidence.append(Evidence(f"probably as a result, {symptom.sentence}"))
     if more := cause.symptoms[SYMPTOMS_SHOWN:]:

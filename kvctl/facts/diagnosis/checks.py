@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
+from collections import defaultdict
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
+from functools import partial
+from typing import NamedTuple, TypeAlias
 
-from kvctl.facts.diagnosis.timeline import Episode, Hit, Incident, Timeline
+from kvctl.facts.diagnosis.timeline import SUSTAINED_S, Episode, Hit, Incident, Timeline
 from kvctl.facts.diagnosis.wording import listed
 from kvctl.facts.evidence import Evidence
 from kvctl.facts.health import span
@@ -14,35 +17,88 @@ from kvctl.facts.thresholds import disk_is_short
 from kvctl.output import show, size, tally
 from kvnode.protocol.measurements import NodeCondition, NodeSample
 
+ROUTINE_MS = 300_000
+"""What follows a restart or a planned change is an incident if it lasts so long while no node starts."""
+ROUTINE_GAP_MS = 3_000
+FOLLOW_OUTAGES = ("hints", "needs repair", "repair age", "ring agreed")
+"""The rules that fail because a member is away."""
+
+Measure: TypeAlias = Callable[[Timeline, NodeSample], int]
+"""For how many milliseconds of a sample something held."""
+
 
 class PastCheck(NamedTuple):
-    """How a condition is reported. Its value names the rule of `kvctl check`."""
+    """One way in which a rule of `kvctl check` fails, and how that is reported afterwards."""
 
+    rule: str
     text: str
     """Follows the names of the nodes."""
     harmless: bool = False
     """Whether requests neither fail nor wait for it."""
     routine: bool = False
-    """Whether it follows an ordinary restart."""
+    """Whether it follows an ordinary restart or a planned change."""
+    measure: Measure | None = None
+    """None if the nodes note it themselves, as the `NodeCondition` with the rule's name."""
+
+    def failed_ms(self, timeline: Timeline, sample: NodeSample) -> int:
+        """For how much of a sample it failed."""
+        if self.measure is None:
+            return sample.conditions.get(self.rule, 0)
+        return self.measure(timeline, sample)
 
 
-CHECKS = {
-    NodeCondition.CLOCK_SKEW: PastCheck("saw clocks that were too far apart"),
-    NodeCondition.WRONG_ADDRESS: PastCheck("found another node at the address of a member"),
-    NodeCondition.DAMAGE: PastCheck("had damaged rows"),
-    NodeCondition.NOT_WRITABLE: PastCheck("took no writes"),
-    NodeCondition.NO_VOTES: PastCheck("could not vote on some strong keys", routine=True),
-    NodeCondition.RECOVERING: PastCheck("did not count for quorum reads", routine=True),
-    NodeCondition.CREDENTIALS: PastCheck(
-        "had an expired certificate or a failed reload", harmless=True
+def _all_if(holds: object, sample: NodeSample) -> int:
+    return sample.until_ms - sample.since_ms if holds else 0
+
+
+def _short_of_space(_: Timeline, sample: NodeSample) -> int:
+    is_full = NodeCondition.DISK_FULL in sample.conditions
+    return _all_if(sample.disk_free_bytes and disk_is_short(sample) and not is_full, sample)
+
+
+def _older_ring(timeline: Timeline, sample: NodeSample) -> int:
+    return _all_if(0 < sample.epoch < timeline.newest_epoch(sample.since_ms), sample)
+
+
+def _mixed_versions(timeline: Timeline, sample: NodeSample) -> int:
+    if len(timeline.versions) == 1:
+        return 0
+    middle_ms = (sample.since_ms + sample.until_ms) // 2
+    others = timeline.during(Episode(middle_ms, middle_ms + 1, ongoing=False))
+    return _all_if(any(other.version != sample.version for other in others), sample)
+
+
+CHECKS = (
+    PastCheck("clock skew", "saw clocks that were too far apart"),
+    PastCheck("addresses", "found another node at the address of a member"),
+    PastCheck("damage", "had damaged rows"),
+    PastCheck("writable", "took no writes"),
+    PastCheck("ring agreed", "had an older ring than other members", measure=_older_ring),
+    PastCheck("votes", "could not vote on some strong keys", routine=True),
+    PastCheck("recovering", "did not count for quorum reads", routine=True),
+    PastCheck("keys", "had a certificate or key that needed attention", harmless=True),
+    PastCheck("copies", "saw partitions with too few copies", harmless=True),
+    PastCheck("settings", "had peers with other settings", harmless=True),
+    PastCheck("sizes", "reported writes that were too large", harmless=True),
+    PastCheck("messages", "reported malformed messages", harmless=True),
+    PastCheck("repair age", "had repair paused or overdue", harmless=True),
+    PastCheck("disk", "had little free space", harmless=True, measure=_short_of_space),
+    PastCheck("racks", "saw too many copies in one rack, or a wrong rack", harmless=True),
+    PastCheck("balance", "saw partitions spread unevenly", harmless=True),
+    PastCheck("ring agreed", "saw an unfinished change of the ring", harmless=True, routine=True),
+    PastCheck(
+        "versions", "ran different versions", harmless=True, routine=True, measure=_mixed_versions
     ),
-    NodeCondition.MISSING_COPIES: PastCheck("saw partitions with too few copies", harmless=True),
-    NodeCondition.OTHER_SETTINGS: PastCheck("had peers with other settings", harmless=True),
-    NodeCondition.OVERSIZED_WRITES: PastCheck("reported writes that were too large", harmless=True),
-    NodeCondition.MALFORMED_MESSAGES: PastCheck("reported malformed messages", harmless=True),
-    NodeCondition.REPAIR_PAUSED: PastCheck("had repair paused", harmless=True),
+    PastCheck("hints", "kept hints that were not delivered", harmless=True, routine=True),
+    PastCheck("needs repair", "knew of replicas that differed", harmless=True, routine=True),
+)
+FOUND_AS = {
+    "members": "member down",
+    "coverage": "member down",
+    "r and w available": "member down",
+    "network": "network partition",
 }
-SHORT_DISK = PastCheck("had little free space", harmless=True)
+"""The other rules of `kvctl check`, and the rule of `causes.py` that finds each afterwards."""
 
 
 def _has(condition: NodeCondition) -> Callable[[NodeSample], bool]:
@@ -96,28 +152,58 @@ def _cache_refusals(sample: NodeSample) -> int:
 
 
 def failed_checks(timeline: Timeline) -> Iterator[Incident]:
-    """The other conditions."""
-    for condition, check in CHECKS.items():
-        yield from _failed(timeline, condition.value, check, _has(condition))
-    yield from _failed(timeline, "disk", SHORT_DISK, _is_short_of_space)
+    """The times in which one of `CHECKS` failed."""
+    for check in CHECKS:
+        failed_ms = partial(check.failed_ms, timeline)
+        hits = (Hit(node, sample) for node, sample in timeline if failed_ms(sample))
+        for episode in timeline.episodes(hits):
+            if check.routine:
+                lasted = _outlasts_routine(timeline, episode, failed_ms)
+            else:
+                lasted = episode.sustained and episode.held_s(failed_ms) >= SUSTAINED_S
+            needs_symptom = episode.ongoing or not lasted
+            if not (needs_symptom and check.harmless):
+                yield _failure(timeline, episode, check, needs_symptom=needs_symptom)
 
 
-def _is_short_of_space(sample: NodeSample) -> bool:
-    is_full = NodeCondition.DISK_FULL in sample.conditions
-    return bool(sample.disk_free_bytes) and disk_is_short(sample) and not is_full
+def failed_during(timeline: Timeline, episode: Episode) -> list[str]:
+    """The rules among `CHECKS` that failed in this time, however briefly."""
+    samples = timeline.during(episode)
+    return sorted(
+        {check.rule for check in CHECKS if any(check.failed_ms(timeline, s) for s in samples)}
+    )
 
 
-def _failed(
-    timeline: Timeline, rule: str, check: PastCheck, holds: Callable[[NodeSample], bool]
-) -> Iterator[Incident]:
-    for episode in _episodes(timeline, holds):
-        text = f"the check's rule '{rule}' did not hold for {span(episode.length_ms)}"
-        yield Incident(
-            episode=episode,
-            subjects=tuple(map(show, episode.nodes)),
-            sentence=f"{listed(episode.nodes)} {check.text}",
-            evidence=(Evidence(text, rule, "", timeline.plot(episode, holds)),),
-            next=HELP.get(rule, "kvctl check"),
-            harmless=check.harmless,
-            needs_symptom=check.routine or episode.ongoing or not episode.sustained,
-        )
+def _outlasts_routine(
+    timeline: Timeline, episode: Episode, failed_ms: Callable[[NodeSample], int]
+) -> bool:
+    starts = sorted(s.wall_ms for node in timeline.history.nodes.values() for s in node.starts)
+    between_starts: defaultdict[int, list[Hit]] = defaultdict(list)
+    for hit in episode.hits:
+        if failed_ms(hit.sample) >= 1_000 * hit.sample.seconds - ROUTINE_GAP_MS:
+            between_starts[bisect_right(starts, hit.sample.until_ms)].append(hit)
+    return any(
+        part.length_ms >= ROUTINE_MS
+        for hits in between_starts.values()
+        for part in timeline.episodes(hits, ROUTINE_GAP_MS)
+    )
+
+
+def _failure(
+    timeline: Timeline, episode: Episode, check: PastCheck, *, needs_symptom: bool
+) -> Incident:
+    failed_ms = partial(check.failed_ms, timeline)
+    text = f"the check's rule '{check.rule}' did not hold for {span(1_000 * episode.held_s(failed_ms))}"
+    plot = timeline.plot(episode, lambda sample: float(failed_ms(sample) > 0))
+    return Incident(
+        episode=episode,
+        subjects=tuple(map(show, episode.nodes)),
+        sentence=f"{listed(episode.nodes)} {check.text}",
+        evidence=(Evidence(text, check.rule, "", plot),),
+        next=HELP.get(check.rule, "kvctl check"),
+        kind=check.rule,
+        independent=check.rule not in FOLLOW_OUTAGES,
+        harmless=check.harmless,
+        needs_symptom=needs_symptom,
+        lingers_ms=ROUTINE_MS if check.harmless else 0,
+    )

@@ -27,6 +27,9 @@ COSTLY_MS_PER_S = 50
 COSTLY_COMMAND_MS = 10
 COSTLY_SHARE = 0.5
 COSTLY_ROWS_PER_S = 2_000
+SLOW_MS_PER_S = 250
+SLOW_COMMAND_MS = 20
+SLOW_FACTOR = 5
 
 ERRORS_MIN = 20
 ERRORS_SHARE = 0.05
@@ -84,14 +87,39 @@ def _plot(
 
 def expensive_clients(timeline: Timeline) -> Iterator[Incident]:
     """Clients that cause most of a node's work by scans, or with few requests."""
-    for label, episode in _episodes(timeline, _is_costly):
-        if not episode.sustained:
-            continue
+    return _expensive(timeline, _sustained(timeline, _is_costly), _work_ms, "work")
+
+
+def slow_clients(timeline: Timeline) -> Iterator[Incident]:
+    """The same on nodes of 0.5.0. They measure only a request's time, which other incidents lengthen."""
+    found = _sustained(timeline, _is_slow)
+    named = _sustained(timeline, _is_costly) if found else []
+    unnamed = [
+        (label, episode)
+        for label, episode in found
+        if not any(label == other and episode.overlaps(known) for other, known in named)
+    ]
+    return _expensive(timeline, unnamed, lambda figures: figures.took_ms, "request time")
+
+
+def _sustained(
+    timeline: Timeline, holds: Callable[[NodeSample, ClientFigures], bool]
+) -> list[tuple[ClientLabel, Episode]]:
+    return [(label, episode) for label, episode in _episodes(timeline, holds) if episode.sustained]
+
+
+def _expensive(
+    timeline: Timeline,
+    found: Iterable[tuple[ClientLabel, Episode]],
+    cost_ms: Callable[[ClientFigures], float],
+    cost: str,
+) -> Iterator[Incident]:
+    for label, episode in found:
         own = _figures(label, episode.samples)
         commands = added(each.commands for each in own)
-        work_ms = sum(map(_work_ms, own))
+        work_ms = sum(map(cost_ms, own))
         rows = sum(each.rows for each in own)
-        all_ms = sum(_work_ms(each) for sample in episode.samples for each in sample.clients)
+        all_ms = sum(cost_ms(each) for sample in episode.samples for each in sample.clients)
         slowest = Counter(
             sample.slowest.command
             for sample in episode.samples
@@ -100,20 +128,18 @@ def expensive_clients(timeline: Timeline) -> Iterator[Incident]:
         if not commands:
             continue
         command = show(slowest.most_common(1)[0][0] if slowest else commands.most_common(1)[0][0])
-        share = (
-            f"it caused {percent(work_ms / all_ms)} of the clients' work on {listed(episode.nodes)}"
-        )
+        share = f"it caused {percent(work_ms / all_ms)} of the clients' {cost} on {listed(episode.nodes)}"
         work = (
             f"it sent {ranked(commands)}; that scanned {tally(rows, 'row')} "
             f"and returned {size(sum(each.reply_bytes for each in own))}"
         )
-        plot = _plot(timeline, episode, label, _work_ms)
+        plot = _plot(timeline, episode, label, cost_ms)
         yield Incident(
             episode=episode,
             subjects=(client_name(label),),
             sentence=f"{client_text(label)} {episode.tense('sends', 'sent')} expensive commands, "
-            f"above all {command}: {duration(work_ms / commands.total())} of work each",
-            evidence=(Evidence(share, "its work", "ms/s", plot), Evidence(work)),
+            f"above all {command}: {duration(work_ms / commands.total())} of {cost} each",
+            evidence=(Evidence(share, f"its {cost}", "ms/s", plot), Evidence(work)),
             next=f"make it send {command} less often, or for less data; kvctl activity shows the slow log",
             independent=rows >= COSTLY_ROWS_PER_S * episode.length_ms / 1_000,
         )
@@ -137,6 +163,22 @@ def _is_heavy(sample: NodeSample, figures: ClientFigures) -> bool:
         return False
     scans = figures.rows >= COSTLY_ROWS_PER_S * sample.seconds
     return scans or work_ms >= COSTLY_COMMAND_MS * figures.requests
+
+
+def _is_slow(sample: NodeSample, figures: ClientFigures) -> bool:
+    if figures.took_ms < SLOW_MS_PER_S * sample.seconds or not figures.requests:
+        return False
+    if any(each.work_ms for each in sample.clients):
+        return False
+    if figures.rows >= COSTLY_ROWS_PER_S * sample.seconds:
+        return True
+    others = [each for each in sample.clients if each is not figures and each.took_ms]
+    others_ms = sum(each.took_ms for each in others)
+    requests = sum(each.requests for each in others)
+    if not requests or figures.took_ms < others_ms:
+        return False
+    limit_ms = max(SLOW_COMMAND_MS, SLOW_FACTOR * others_ms / requests)
+    return figures.took_ms >= limit_ms * figures.requests
 
 
 # ---- subscribers -------------------------------------------------------------------------------

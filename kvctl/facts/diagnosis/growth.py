@@ -56,21 +56,29 @@ def connection_leaks(timeline: Timeline) -> Iterator[Incident]:
     found: list[Episode] = []
     for node, samples in timeline.samples.items():
         hits = (Hit(node, sample) for sample in samples)
-        rises = _rises(timeline, hits, lambda sample: sample.connections, LEAKED_MIN)
+        rises = _rises(timeline, hits, connections, LEAKED_MIN)
         found += filter(_stay_idle, rises)
     for episode in timeline.merged(found):
         yield _leak(timeline, episode)
 
 
+def connections(sample: NodeSample) -> int:
+    """Those of clients to all ports."""
+    return sample.connections + sample.native_connections
+
+
 def _stay_idle(episode: Episode) -> bool:
+    """Whether the requests have not grown with the connections. Their client may be busy otherwise."""
     first, *_, before, last = episode.samples
-    requests = last.requests - HANDSHAKE_REQUESTS * (last.connections - before.connections)
     label = _opener(episode)
-    if label is None:
-        requests -= round(first.requests / first.seconds * last.seconds)
-    else:
-        requests -= sum(each.requests for each in last.clients if each.client != label)
-    return requests < IDLE_REQUESTS_PER_S * last.seconds * (last.connections - first.connections)
+
+    def rate(sample: NodeSample) -> float:
+        others = [each for each in sample.clients if label not in (None, each.client)]
+        return (sample.requests - sum(each.requests for each in others)) / sample.seconds
+
+    handshakes = HANDSHAKE_REQUESTS * (connections(last) - connections(before)) / last.seconds
+    added = connections(last) - connections(first)
+    return rate(last) - rate(first) - handshakes < IDLE_REQUESTS_PER_S * added
 
 
 def _opener(episode: Episode) -> ClientLabel | None:
@@ -87,9 +95,9 @@ def _opener(episode: Episode) -> ClientLabel | None:
 
 def _leak(timeline: Timeline, episode: Episode) -> Incident:
     label = _opener(episode)
-    counts = [sample.connections for sample in episode.samples]
+    counts = list(map(connections, episode.samples))
     text = f"those of a node rose from {min(counts):,} to {max(counts):,}, and were hardly used"
-    plot = timeline.plot(episode, lambda sample: sample.connections)
+    plot = timeline.plot(episode, connections)
     return Incident(
         episode=episode,
         subjects=() if label is None else (client_name(label),),
@@ -97,16 +105,16 @@ def _leak(timeline: Timeline, episode: Episode) -> Incident:
         f"{episode.tense('keeps', 'kept')} opening connections to {listed(episode.nodes)}",
         evidence=(Evidence(text, "connections", "", plot),),
         effect="at its limit a node refuses new connections",
-        next="make it close its connections, or share one pool; CLIENT LIST shows them",
+        next="make it close its connections, or share one pool; kvctl activity counts them",
         harmless=True,
     )
 
 
 def growing_queues(timeline: Timeline) -> Iterator[Incident]:
-    """Lists that gain elements faster than they lose them."""
+    """Lists that gain elements faster than they lose them, and streams whose groups fall behind."""
     hits: defaultdict[tuple[bytes, str], list[Hit]] = defaultdict(list)
     for node, sample in timeline:
-        for key in sample.queues:
+        for key in backlogs(sample):
             hits[key, node].append(Hit(node, sample))
     found: defaultdict[bytes, list[Episode]] = defaultdict(list)
     for (key, _), own in hits.items():
@@ -117,21 +125,28 @@ def growing_queues(timeline: Timeline) -> Iterator[Incident]:
                 yield _backlog(timeline, episode, key)
 
 
+def backlogs(sample: NodeSample) -> dict[bytes, int]:
+    """Stored key -> the elements that wait in a list or stream."""
+    return sample.queues | sample.stream_backlogs
+
+
 def _length(key: bytes, sample: NodeSample) -> int:
-    return sample.queues[key]
+    return backlogs(sample)[key]
 
 
 def _backlog(timeline: Timeline, episode: Episode, key: bytes) -> Incident:
-    lengths = [sample.queues[key] for sample in episode.samples]
+    lengths = [_length(key, sample) for sample in episode.samples]
     per_minute = (max(lengths) - min(lengths)) * 60_000 // episode.length_ms
-    text = f"its length rose from {min(lengths):,} to {max(lengths):,}"
-    plot = timeline.plot(episode, lambda sample: sample.queues.get(key))
+    is_stream = key in episode.samples[-1].stream_backlogs
+    figure = "the lag and pending entries of its slowest group" if is_stream else "its length"
+    text = f"{figure} rose from {min(lengths):,} to {max(lengths):,}"
+    plot = timeline.plot(episode, lambda sample: backlogs(sample).get(key))
     return Incident(
         episode=episode,
         subjects=(key_name(key),),
         sentence=f"the queue {key_name(key)} only {episode.tense('grows', 'grew')}, "
         f"by {per_minute:,} elements a minute",
-        evidence=(Evidence(text, "length", "", plot[: len(episode.nodes)]),),
+        evidence=(Evidence(text, "backlog", "", plot[: len(episode.nodes)]),),
         effect="its jobs wait longer and longer",
         next="start its workers, or add some; kvctl queues shows how fast they are",
         harmless=True,

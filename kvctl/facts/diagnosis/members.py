@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
+from functools import partial
 
 from kvctl.facts.diagnosis.machines import is_stalled
-from kvctl.facts.diagnosis.timeline import Episode, Hit, Incident, Timeline
+from kvctl.facts.diagnosis.timeline import SUSTAINED_S, Episode, Hit, Incident, Timeline
 from kvctl.facts.diagnosis.wording import listed
 from kvctl.facts.evidence import Evidence
 from kvctl.facts.health import span
@@ -44,8 +45,17 @@ def partitions(timeline: Timeline) -> Iterator[Incident]:
             evidence=(_silence(timeline, episode, f"all of them were running, but {text}"),),
             effect="a side without a majority refuses requests in mode strong",
             next=f"look at the firewall, routes and link of {listed(side)}",
-            needs_symptom=not episode.sustained,
+            needs_symptom=not episode.sustained
+            or episode.held_s(_longest_silence_ms) < SUSTAINED_S,
         )
+
+
+def _longest_silence_ms(sample: NodeSample) -> int:
+    return max(sample.silent_peers.values())
+
+
+def _silence_ms(peer: str, sample: NodeSample) -> int:
+    return sample.silent_peers[peer]
 
 
 def _cut_off_peers(timeline: Timeline, sample: NodeSample) -> list[str]:
@@ -87,8 +97,9 @@ def members_down(timeline: Timeline) -> Iterator[Incident]:
             if last_exit in (KILLED, FAILED):
                 continue
             state = "down after a clean stop" if last_exit == CLEAN else "down or out of reach"
-            text = f"{listed(episode.nodes)} did not hear it for {span(episode.length_ms)}"
-            is_routine = last_exit == FIRST or episode.length_ms < DOWN_MS
+            silent_ms = 1_000 * episode.held_s(partial(_silence_ms, peer))
+            text = f"{listed(episode.nodes)} did not hear it for {span(silent_ms)}"
+            is_routine = last_exit == FIRST or silent_ms < DOWN_MS
             yield Incident(
                 episode=episode,
                 subjects=(show(peer),),

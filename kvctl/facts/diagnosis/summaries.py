@@ -7,15 +7,22 @@ not. The summaries in which one of those stands out are replaced by the samples 
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from itertools import chain, zip_longest
 
 from msgspec.structs import replace
 
 from kvctl.client.admin.history import ClusterHistory, NodeHistory
-from kvctl.facts.diagnosis import clients, growth, links, load, machines
+from kvctl.facts.diagnosis import checks, clients, growth, links, load, machines
 from kvctl.facts.diagnosis.timeline import SUSTAINED_S, typical
-from kvnode.protocol.measurements import NodeSample
+from kvnode.protocol.measurements import NodeCondition, NodeSample
 
+
+def _held_ms(condition: str, sample: NodeSample) -> float:
+    return sample.conditions.get(condition, 0)
+
+
+UNUSUAL = sorted(set(NodeCondition) - {check.rule for check in checks.CHECKS if check.routine})
 STANDS_OUT = 2
 """A figure must be so many times its median on that node."""
 SIGNS: tuple[tuple[Callable[[NodeSample], float], float], ...] = (
@@ -31,9 +38,9 @@ SIGNS: tuple[tuple[Callable[[NodeSample], float], float], ...] = (
     (lambda s: sum(each.rows for each in s.clients), clients.COSTLY_ROWS_PER_S * SUSTAINED_S),
     (lambda s: sum(each.work_ms for each in s.clients), clients.COSTLY_MS_PER_S * SUSTAINED_S),
     (lambda s: sum(s.silent_peers.values()), 1),
-    (lambda s: sum(s.conditions.values()), 1),
-    (lambda s: max(s.queues.values(), default=0), growth.BACKLOG_MIN),
-    (lambda s: s.connections, growth.LEAKED_MIN),
+    *((partial(_held_ms, condition), 1) for condition in UNUSUAL),
+    (lambda s: max(growth.backlogs(s).values(), default=0), growth.BACKLOG_MIN),
+    (growth.connections, growth.LEAKED_MIN),
     (lambda s: sum(s.slow.values()), clients.ERRORS_MIN),
     (lambda s: s.errors, clients.ERRORS_MIN),
 )

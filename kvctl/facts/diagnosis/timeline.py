@@ -80,6 +80,13 @@ class Episode(Struct, frozen=True):
         """The form of "to be" for its nodes."""
         return self.tense("is", "was") if len(self.nodes) == 1 else self.tense("are", "were")
 
+    def held_s(self, held_ms: Callable[[NodeSample], int]) -> int:
+        """The longest that a condition held on one node. It may fill only a part of a summary."""
+        totals: Counter[str] = Counter()
+        for node, sample in self.hits:
+            totals[node] += held_ms(sample)
+        return round(max(totals.values()) / 1_000)
+
     def overlaps(self, other: Episode) -> bool:
         """Whether the two share a moment."""
         return self.began_ms <= other.ended_ms and other.began_ms <= self.ended_ms
@@ -100,12 +107,18 @@ class Incident(Struct, frozen=True, kw_only=True):
     next: str
     effect: str = ""
     """What clients saw, apart from latency and failures."""
+    kind: str = ""
+    """Tells apart the incidents of one rule that are no repeats of each other."""
     independent: bool = False
     """Whether no other incident can have caused it."""
     harmless: bool = False
     """Whether it cannot have caused another one."""
     needs_symptom: bool = False
     """Whether it is reported only as the cause of another one: it is routine, or `check` shows it now."""
+    lingers_ms: int = 0
+    """For how long it may outlast its cause."""
+    minor: bool = False
+    """Whether it is too small to make a finding of a routine cause."""
 
 
 class Timeline:
@@ -119,9 +132,19 @@ class Timeline:
             name: sorted(node.samples, key=lambda sample: sample.since_ms)
             for name, node in sorted(history.nodes.items())
         }
+        self.versions = {sample.version for _, sample in self}
+        self._epochs = [(0, 0)]
+        """When each newer epoch was first seen."""
+        for until_ms, epoch in sorted((sample.until_ms, sample.epoch) for _, sample in self):
+            if epoch > self._epochs[-1][1]:
+                self._epochs.append((until_ms, epoch))
 
     def __iter__(self) -> Iterator[tuple[str, NodeSample]]:
         return ((node, sample) for node, samples in self.samples.items() for sample in samples)
+
+    def newest_epoch(self, wall_ms: int) -> int:
+        """The highest epoch that a node has had by this time."""
+        return self._epochs[bisect_right(self._epochs, wall_ms, key=lambda seen: seen[0]) - 1][1]
 
     def between(self, node: str, since_ms: int, until_ms: int) -> list[NodeSample]:
         """A node's samples that overlap a stretch of time."""

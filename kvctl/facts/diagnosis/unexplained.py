@@ -9,6 +9,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from functools import partial
 
+from msgspec.structs import replace
+
 from kvctl.facts.diagnosis.clients import ERRORS_MIN, ERRORS_SHARE, cluster_errors
 from kvctl.facts.diagnosis.timeline import (
     Episode,
@@ -28,6 +30,8 @@ RISE_FACTOR = 4
 SLOW_MS = 50
 SLOW_MEAN_MS = 250
 """The mean of all requests also changes with the mix of commands, so it has to be higher."""
+MINOR_MS = 30_000
+"""A rolling restart may raise latency for so long."""
 REQUESTS_MIN = 5
 """A sample with fewer tells nothing."""
 CHANGE_FACTOR = 2
@@ -49,7 +53,7 @@ def rises(timeline: Timeline) -> Iterator[Incident]:
         slow_ms = typical(filter(None, map(_latency_ms, episode.samples)))
         plot = timeline.plot(episode, _latency_ms)
         rise = Evidence(f"requests took {duration(slow_ms)}", "latency", "ms", plot)
-        yield _incident(timeline, episode, rise)
+        yield replace(_incident(timeline, episode, rise), minor=episode.length_ms < MINOR_MS)
 
 
 def _error_percent(sample: NodeSample) -> float | None:
@@ -89,7 +93,7 @@ def _incident(timeline: Timeline, episode: Episode, rise: Evidence) -> Incident:
     return Incident(
         episode=episode,
         subjects=tuple(map(show, episode.nodes)),
-        sentence=f"{rise.title} rose on {listed(episode.nodes)}, and no rule explains that",
+        sentence=f"{rise.title} rose on {listed(episode.nodes)}",
         evidence=(rise, *changes),
         next="begin with what changed most; kvctl events and kvctl activity show more",
     )
@@ -131,7 +135,7 @@ def _figures(sample: NodeSample) -> Iterator[tuple[str, float]]:
     """All that a sample tells, by names that are safe to print."""
     yield "the sync time in ms", sample.syncs.mean_ms
     yield "memory in MB", sample.rss_bytes / 2**20
-    yield "connections", sample.connections
+    yield "connections", sample.connections + sample.native_connections
     yield "hints", sample.hints
     for link in sample.links:
         yield f"the round trip to {show(link.peer)} in ms", link.rtt.mean_ms

@@ -78,13 +78,13 @@ class QueueMeter:
         queues[flow.key] = TrackedQueue(flow.kind)
         return queues[flow.key]
 
-    def lengths(self) -> dict[bytes, int]:
-        """Stored key -> length, of the lists that this node has written within `QUEUE_RATE_MS`."""
+    def lengths(self, kind: int = LIST) -> dict[bytes, int]:
+        """Stored key -> length, of those of a kind that this node has written within `QUEUE_RATE_MS`."""
         since = self._node.cluster_wall - config.QUEUE_RATE_MS
         return {
             key: queue.intervals[-1].length
             for key, queue in self._queues.items()
-            if queue.kind == LIST and queue.intervals[-1].wall_ms > since
+            if queue.kind == kind and queue.intervals[-1].wall_ms > since
         }
 
     def report(self, ask: AskQueues, waiting: Iterable[WaitingClients]) -> QueueReport:

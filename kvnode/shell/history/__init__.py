@@ -4,6 +4,7 @@ recorder.py   on the loop: takes a sample every two seconds, and answers readers
 process.py    pauses of the process, and its processor time
 cgroup.py     the time that a CPU limit has cost
 conditions.py what is wrong with the node, and whom it does not hear
+connections.py the open connections of native clients
 links.py      probes and retransmissions, for each peer
 summaries.py  several samples as one
 archive.py    the thread that saves and reads records, and knows how the last process ended

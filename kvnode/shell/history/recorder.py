@@ -27,12 +27,14 @@ from kvnode.protocol.activity import ProcessPause, SlowRequest
 from kvnode.protocol.history import AskHistory, HistoryRows, ProbeReply
 from kvnode.protocol.measurements import COUNTERS, LinkFigures, NodeSample
 from kvnode.protocol.messages import Error, Failed, NodeReport
+from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import Address, Millis, NodeId
 from kvnode.shell.clients import label_of
 from kvnode.shell.history import summaries
 from kvnode.shell.history.archive import Archive, HistoryRead, is_wanted, sample_record, sample_rows
 from kvnode.shell.history.cgroup import CpuThrottling
-from kvnode.shell.history.conditions import conditions_of, silent_peers
+from kvnode.shell.history.conditions import conditions_of, ring_conditions, silent_peers
+from kvnode.shell.history.connections import NativeConnections
 from kvnode.shell.history.database import SAMPLE_SERIES, StoredRecord
 from kvnode.shell.history.links import LinkMeter
 from kvnode.shell.history.process import ProcessMeter
@@ -76,6 +78,11 @@ class Recorder(Instruments):
         self._process = ProcessMeter()
         self._traffic = TrafficMeter()
         self._throttling = CpuThrottling()
+        self._transport = transport
+        self._native = NativeConnections()
+        self._native_count = 0
+        self._judged_ring: Ring | None = None
+        self._ring_conditions: set[str] = set()
         self.totals = MeterTotals()
         self.due: Millis = 0.0
         """From when on the loop calls `tend`."""
@@ -210,6 +217,7 @@ class Recorder(Instruments):
             for name in ("cpu_ms", "cpu_wait_ms", "throttled_ms", "keys"):
                 self._counts[name] = counts[name]
         self._since = local.now
+        self._node.backlogs.read_soon()
         step_ms = config.HISTORY_STEPS_S[0] * 1000
         left_ms = step_ms - local.cluster_wall % step_ms
         self._sample_at = local.now + left_ms + (step_ms if left_ms < step_ms / 4 else 0)
@@ -267,12 +275,8 @@ class Recorder(Instruments):
         grown = self._counts - before
         stops = self._process.pauses()
         pauses = self._process.take_pauses()
-        if grown["connections"]:
-            for label in self._local.activity.directory.connected():
-                self._traffic.usage_of(label).connections += 1
+        native_connections = self._count_connections(others_grew=grown["connections"] > 0)
         clients = self._traffic.take_clients()
-        differing = self.links.differing(self.settings_digest)
-        conditions = conditions_of(report, self._node.ring, self._local.clocks_apart, differing)
         buckets = enumerate(zip_longest(report.took, self._took, fillvalue=0))
         return NodeSample(
             since_ms=since_ms,
@@ -312,8 +316,32 @@ class Recorder(Instruments):
             queues=summaries.longest_queues(self._local.queues.lengths()),
             throttled_ms=grown["throttled_ms"],
             silent_peers=dict.fromkeys(silent_peers(report), round(lasted)),
-            conditions=dict.fromkeys(conditions, round(lasted)),
+            conditions=dict.fromkeys(self._conditions(report), round(lasted)),
+            stream_backlogs=summaries.longest_queues(self._node.backlogs.take()),
+            native_connections=native_connections,
+            epoch=report.epoch if self._local.routes.is_member else 0,
+            version=report.version,
         )
+
+    def _count_connections(self, *, others_grew: bool) -> int:
+        """Count each client's, if those of its kind have grown. Returns the number of native ones."""
+        native = self._native.clients(self._transport.unread.lines.values())
+        labels = Counter(native if len(native) > self._native_count else ())
+        self._native_count = len(native)
+        if others_grew and self._transport.doors is not None:
+            labels.update(map(label_of, self._transport.doors.guests.values()))
+        for label, count in labels.items():
+            self._traffic.usage_of(label).connections += count
+        return len(native)
+
+    def _conditions(self, report: NodeReport) -> list[str]:
+        ring = self._node.ring
+        if ring is not self._judged_ring:
+            self._judged_ring = ring
+            self._ring_conditions = ring_conditions(ring) if self._local.routes.is_member else set()
+        differing = self.links.differing(self.settings_digest)
+        own = conditions_of(report, ring, self._local.clocks_apart, differing)
+        return sorted(own | self._ring_conditions)
 
     def _add_to_totals(self, sample: NodeSample) -> None:
         old = self.totals

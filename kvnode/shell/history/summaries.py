@@ -31,6 +31,7 @@ Part = TypeVar("Part", ClientFigures, KeyFigures, LinkFigures, NodeSample, Timin
 LATEST = {
     *("until_ms", "boot", "keys", "hints", "rss_bytes", "connections", "peer", "client", "key"),
     *("disk_bytes", "disk_free_bytes", "disk_headroom_bytes"),
+    *("native_connections", "epoch", "version"),
 }
 HIGHEST = frozenset(("max_ms", "peak_mean_ms", "pending_sync_ms"))
 LOWEST = frozenset(("since_ms", "min_disk_free_bytes"))
@@ -56,6 +57,7 @@ def summary(earlier: NodeSample, later: NodeSample) -> NodeSample:
         hot_keys=leading_keys(_by_name(earlier.hot_keys + later.hot_keys, "key", _combined)),
         clients=leading_clients(_by_name(earlier.clients + later.clients, "client", _combined)),
         queues=longest_queues(earlier.queues | later.queues),
+        stream_backlogs=longest_queues(earlier.stream_backlogs | later.stream_backlogs),
         slowest=max(slow, key=attrgetter("took_ms"), default=None),
     )
 

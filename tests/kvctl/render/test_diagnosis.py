@@ -28,7 +28,7 @@ NODES = "n1", "n2", "n3"
 BEGIN_MS = 14 * 3_600_000
 END_MS = BEGIN_MS + 600_000
 GB = 2**30
-WEB = ClientFigures(ClientLabel("redis", "10.0.0.8", b"web"), {"get": 100}, took_ms=200)
+WEB = ClientFigures(ClientLabel("redis", "10.0.0.8", b"web"), {"get": 100}, took_ms=200, work_ms=5)
 CRON = ClientLabel("redis", "10.0.0.9", b"cron")
 
 
@@ -106,6 +106,8 @@ LEAKING = {
 }
 CUT_OFF = {"seconds": [120], "counters": {"subscribers_cut_off": 1}}
 PAST = range(120, 160)
+LONG = range(120, 500)
+HINTED = {"conditions": {"hints": 2_000, "needs repair": 2_000}}
 FALL = {"seconds": [120], "keys": 7_000, "keys_removed": 3_000}
 
 
@@ -155,6 +157,8 @@ def test_a_slow_disk_is_told_with_its_figures_and_its_time():
         ),
         ({"queues": lambda second: {b"jobs": 5 * second}}, ("growing queue", "jobs")),
         (with_cron({"eval": 90}, took_ms=40_000), ("unexplained", "n3")),
+        ({"stream_backlogs": lambda second: {b"jobs": 5 * second}}, ("growing queue", "jobs")),
+        ({"native_connections": lambda second: second - 120}, ("connection leak",)),
         (LEAKING, ("connection leak", "cron")),
         (LEAKING | {"clients": ()}, ("connection leak",)),
         (CUT_OFF | with_cron({}, cut_off=1), ("slow subscriber", "cron")),
@@ -197,6 +201,7 @@ def test_each_cause_gives_one_finding(figures, expected):
         {"queues": lambda second: {b"jobs": 500 * (second % 10)}},
         {"queues": lambda second: {b"jobs": 9_000 - second}},
         with_cron({"eval": 90}, took_ms=8_000),
+        {"stream_backlogs": lambda second: {b"jobs": 500 * (second % 10)}},
         {"connections": 500},
         {"connections": lambda second: second, "requests": lambda second: 10 * second},
         {"seconds": PAST, "conditions": {"recovering": 2_000}},
@@ -300,7 +305,7 @@ def test_the_manual_lists_the_rules_in_their_order():
     page = (ROOT / "docs/troubleshooting.md").read_text()
     order = page.partition("The rules rank in this order:")[2].partition("\n\n")[0]
     names = [rule.name for rule in RULES]
-    assert re.findall(r"`(.+?)`", order) == names
+    assert re.findall(r"`(.+?)`", order) == list(dict.fromkeys(names))
     for place, rule in enumerate(RULES):
         assert set(rule.explained_by) <= set(names[:place])
 
@@ -366,8 +371,71 @@ def test_a_restart_is_a_finding_only_if_clients_got_errors():
 
 @pytest.mark.parametrize("condition", NodeCondition)
 def test_each_condition_of_a_node_is_found_afterwards(condition):
-    found = notes(history(PAST, conditions={condition.value: 2_000}, **REFUSED))
-    assert found[0].rule in ("full disk", "failed check")
+    (finding,) = notes(history(LONG, conditions={condition.value: 2_000}))
+    assert finding.rule == "full disk" or f"'{condition}'" in finding.evidence[0].text
+
+
+def test_rings_and_versions_are_compared_between_nodes():
+    measured = history(range(600), NODES, epoch=lambda second: 2 if second >= 120 else 1)
+    assert notes(measured) == []
+    late = history(range(600), epoch=lambda second: 2 if second >= 160 else 1)
+    measured.nodes["n3"] = late.nodes["n3"]
+    (finding,) = notes(measured)
+    assert finding.detail.startswith("n3 had an older ring")
+    (finding,) = notes(history(LONG, version="9"))
+    assert finding.detail.startswith("n1, n2 and n3 ran different versions")
+
+
+def test_a_rolling_upgrade_is_no_finding_while_it_goes_on():
+    start = Start(BEGIN_MS + 300_000, 2, "clean")
+    assert notes(history(LONG, starts=(start,), version="9", **HINTED)) == []
+    assert notes(with_n3_stopped(range(120, 130), "clean", **HINTED)) == []
+
+
+def test_hints_are_told_with_the_outage_that_caused_them():
+    for seconds in (PAST, LONG):
+        (finding,) = notes(with_n3_stopped(seconds, "clean", **HINTED))
+        assert finding.evidence[1].text.endswith("would have reported 'hints' and 'needs repair'")
+
+
+def test_a_moment_in_a_summary_does_not_count_as_all_of_it():
+    blips = {"conditions": {"hints": 2_000, "writable": 2_000}, "silent_peers": {"n1": 2_000}}
+    measured = history(range(120, 121), **blips)
+    for name, node in measured.nodes.items():
+        summaries = [replace(s, until_ms=s.since_ms + 30_000) for s in node.samples[::15]]
+        measured.nodes[name] = replace(node, step_s=30, samples=tuple(summaries))
+    assert notes(measured) == []
+
+
+def test_a_long_partition_explains_errors_that_end_when_clients_move_on():
+    measured = without_n3(LONG)
+    measured.nodes["n3"] = history(PAST, **REFUSED).nodes["n3"]
+    assert named(notes(measured)) == [("network partition", "n3")]
+
+
+def test_a_rise_is_not_lost_to_a_cause_that_is_routine_or_mostly_earlier():
+    slow = {"latency": {70: 100}}
+    (finding,) = notes(history(PAST, conditions={"recovering": 2_000}, **slow))
+    assert finding.evidence[-1].text == "probably as a result, latency rose on n3"
+    measured = history(range(200, 400), **slow)
+    measured.nodes["n1"] = history(range(204), ["n1"], **SLOW_DISK).nodes["n1"]
+    assert named(notes(measured)) == [("slow disk", "n1"), ("unexplained", "n3")]
+
+
+def test_a_busy_client_can_leak_too():
+    def clients(second):
+        return (ClientFigures(CRON, {"get": 5_000}, connections=second),)
+
+    measured = history(range(600), connections=int, requests=5_000, clients=clients)
+    assert named(notes(measured)) == [("connection leak", "cron")]
+
+
+def test_nodes_that_measure_no_work_have_their_expensive_clients_named_by_time():
+    web = replace(WEB, work_ms=0)
+    scripts = ClientFigures(CRON, {"eval": 4}, took_ms=1_900)
+    for cron in (scripts, replace(scripts, rows=100_000)):
+        assert named(notes(history(clients=(web, cron)))) == [("expensive client", "cron")]
+    assert named(notes(history(clients=(web, scripts), **SLOW_DISK))) == [("slow disk", "n3")]
 
 
 def test_a_client_that_only_waits_is_not_expensive():
