@@ -17,15 +17,19 @@ from __future__ import annotations
 
 import copy
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
+
+import msgspec
+from msgspec.structs import replace
 
 from kvctl.client import endpoints as where
 from kvctl.client import requests
 from kvctl.client.call import Call
 from kvctl.client.errors import Invalid, KvError
+from kvctl.client.items import Written
 from kvctl.client.operations import Operations
 from kvctl.client.pool import Pool
 from kvctl.client.pump import CONNECT_S, POLL_MS
@@ -42,6 +46,7 @@ if TYPE_CHECKING:
     from kvctl.client.typed.views import TypedKeys
     from kvctl.client.watching import KeyWatch
     from kvnode.protocol.redis.elements import ElementWindow
+    from kvnode.protocol.transactions import KeyStep
 
 IN_FLIGHT_MAX = 256
 """How many requests `get_many` and `put_many` have in flight at once."""
@@ -245,3 +250,42 @@ def get_many_in_detail(
     """`Client.get_many` with a `Get.detail`."""
     make = partial(requests.get, detail=detail, **options)
     return client._many(keys, via, None, requests.item_of, make)
+
+
+def scan_keys(
+    client: Client,
+    prefix: bytes = b"",
+    limit: int | None = None,
+    r: requests.Count = None,
+    **options: Any,
+) -> Iterator[Item]:
+    """`Client.scan` for a caller that looks at no value: the items may have empty ones."""
+    pages = requests.Pages(prefix, limit, r, **options)
+    while not pages.done:
+        yield from pages.take(client._do(None, None, pages.ask, keys_only=True).outcome)
+
+
+def is_converted(client: Client, key: bytes) -> bool:
+    """Whether a key has a value of mode `strong`, and nothing beside it. Raises `KvError`."""
+    from kvctl.client.admin.conversion import has_strays, read_versions
+
+    register = fetch_in_detail(client, key, m.NO_VALUES, mode="strong")
+    if not register.found:
+        return False
+    return not has_strays(requests.item_of(client._do(None, None, read_versions, key)), register)
+
+
+def put_step(client: Client, step: KeyStep) -> Written:
+    """Apply a function to a register. Unlike a transaction, this has a receipt. Raises `KvError`."""
+
+    def make(session: Session, timeout_ms: int) -> m.Put:
+        put = requests.put(session, timeout_ms, step.key, None, mode="strong", story=True)
+        return replace(put, function=step.function, args=step.args, author=0, number=0)
+
+    call = client._do(None, None, make)
+    written = requests.written_of(call)
+    assert isinstance(call.outcome, m.Written)
+    reply = msgspec.msgpack.decode(call.outcome.reply)
+    if isinstance(reply, dict):
+        raise Invalid(reply["text"].removeprefix("ERR ")).about(step.key)
+    return written

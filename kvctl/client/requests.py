@@ -509,7 +509,9 @@ class Pages:
         self._db = 0
         self.done = limit is not None and limit <= 0
 
-    def ask(self, session: Session, timeout_ms: int, *, deleted: bool = False) -> m.Scan:
+    def ask(
+        self, session: Session, timeout_ms: int, *, deleted: bool = False, keys_only: bool = False
+    ) -> m.Scan:
         """The request for the next page."""
         page = config.SCAN_PAGE_MAX if self._left is None else min(self._left, config.SCAN_PAGE_MAX)
         self._db = session.db
@@ -524,6 +526,7 @@ class Pages:
             live=not deleted,
             describe=True,
             quick=self._quick,
+            keys_only=keys_only,
         )
 
     def take(self, outcome: object, *, deleted: bool = False) -> list[Item]:

@@ -105,17 +105,29 @@ class KeySearch:
             return item.found
         return (self.pattern is None or matches(self.pattern, item.key)) and item.found
 
-    def page(self, client: Client, after: bytes = b"", r: int = DEFAULT) -> SearchPage:
+    def page(
+        self, client: Client, after: bytes = b"", r: int = DEFAULT, *, keys_only: bool = False
+    ) -> SearchPage:
         """Read one page. Raises `KvError`."""
         db = client.db
         start = max(self.prefix, prefix_of(self.pattern or b""), key=len)[: config.KEY_BYTES_MAX]
         if self.table is not None:
             self._stored = self._stored or find_table(client, self.table)
             db, start = TABLES, items_prefix(self._stored)
+            keys_only = False  # the key of an item is in its value
         reply = client.admin.ask(
             Scanned,
             lambda rid, ms: Scan(
-                rid, after, start, config.SCAN_PAGE_MAX, r, ms, db=db, live=True, describe=True
+                rid,
+                after,
+                start,
+                config.SCAN_PAGE_MAX,
+                r,
+                ms,
+                db=db,
+                live=True,
+                describe=True,
+                keys_only=keys_only,
             ),
         )
         registers = set(reply.registers)
@@ -128,9 +140,11 @@ class KeySearch:
         following = reply.after if reply.more else None
         return SearchPage(list(filter(self._wanted, items)), len(reply.rows), following)
 
-    def items(self, client: Client, after: bytes | None = b"") -> Iterator[Item]:
+    def items(
+        self, client: Client, after: bytes | None = b"", *, keys_only: bool = False
+    ) -> Iterator[Item]:
         """All matches. Raises `KvError`."""
         while after is not None:
-            page = self.page(client, after)
+            page = self.page(client, after, keys_only=keys_only)
             yield from page.items
             after = page.after

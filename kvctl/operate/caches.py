@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import time
 
-from kvctl.client.blocking import Client
+from kvctl.client.blocking import Client, scan_keys
 from kvctl.client.errors import Invalid, KvError, Refused
 from kvctl.facts.annotations import entries_of
 from kvctl.facts.caches import caches_of
@@ -29,7 +29,7 @@ def is_cache(client: Client) -> bool:
 
 def declaring_risks(client: Client, cluster: ClusterReport, db: int) -> list[str]:
     """What may be lost if a database becomes a cache. Raises `KvError`."""
-    if db in caches_of(cluster) or not list(client.database(db).scan(limit=1, thorough=True)):
+    if db in caches_of(cluster) or not list(scan_keys(client.database(db), limit=1, thorough=True)):
         return []
     return [f"database {db} holds keys, which may be evicted from now on"]
 

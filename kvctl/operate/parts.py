@@ -24,8 +24,21 @@ from kvctl.client.requests import key_bytes, ttl_ms_of
 from kvnode import config
 from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.messages import Transact, Written
-from kvnode.protocol.redis.kinds import LIST, STREAM, joined, pack_collection, unpack_collection
-from kvnode.protocol.redis.pages import FIRST_PART, NO_SINGLE_VALUE, TOO_MUCH_AT_ONCE, kind_of
+from kvnode.protocol.redis.kinds import (
+    DESCRIBED,
+    LIST,
+    STREAM,
+    joined,
+    pack_collection,
+    unpack_collection,
+)
+from kvnode.protocol.redis.pages import (
+    FIRST_PART,
+    NO_SINGLE_VALUE,
+    TOO_MUCH_AT_ONCE,
+    kind_of,
+    least_plain_bytes,
+)
 from kvnode.protocol.requests import PAGED_DESCRIBED, WHOLE_OR_DESCRIBED
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.transactions import KeyStep
@@ -161,12 +174,36 @@ def fetch_to_edit(client: Client, key: bytes, mode: str | None = None) -> Item:
     return item
 
 
-def set_lifetime(client: Client, key: bytes, seconds: float | None) -> None:
-    """Set or remove the time to live of a register without reading it. Raises `KvError`."""
+def described_length(item: Item) -> int:
+    """How many elements the description in an item names."""
+    text = next(sibling.value for sibling in item.siblings if sibling.is_description)
+    return int(text.split()[2].replace(b",", b""))
+
+
+def describes_one_value(item: Item) -> bool:
+    """Whether a described collection is small enough for `Client.get`."""
+    value = next(sibling for sibling in item.siblings if sibling.is_description)
+    kind = kind_of(value.meta) ^ DESCRIBED
+    size = least_plain_bytes(kind, described_length(item), value.size)
+    return kind != STREAM and size <= config.PAIR_BYTES_CEILING
+
+
+def lifetime_step(key: bytes, seconds: float | None) -> KeyStep:
+    """What sets or removes the time to live of a register without reading it."""
     if seconds is None:
-        _run(client, [KeyStep(key, b"PERSIST")])
-    else:
-        _run(client, [KeyStep(key, b"PEXPIRE", (b"%d" % ttl_ms_of(seconds),))])
+        return KeyStep(key, b"PERSIST")
+    return KeyStep(key, b"PEXPIRE", (b"%d" % ttl_ms_of(seconds),))
+
+
+def set_lifetime(client: Client, key: bytes, seconds: float | None) -> None:
+    """Carry that out as a transaction. Raises `KvError`."""
+    _run(client, [lifetime_step(key, seconds)])
+
+
+def first_part(client: Client, key: bytes, count: int) -> Sibling | None:
+    """About so many elements; None if the key holds no large collection. Raises `KvError`."""
+    (reply,) = _run(client, [KeyStep(key, b"kv:part", (FIRST_PART, b"%d" % count))])
+    return None if reply is None else as_part(reply[2])
 
 
 def read_parts(client: Client, key: bytes, *, one_moment: bool = False) -> PartSpool | None:

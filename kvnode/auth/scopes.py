@@ -30,6 +30,7 @@ CLIENT_FUNCTIONS = frozenset(
     b"kv:window kv:change kv:queue PERSIST PEXPIRE PEXPIREAT".split()
 )
 """Those that kvctl and the Python client use. Scripts and the steps of locks can reach further keys."""
+PUT_FUNCTIONS = (b"", WITH_OTHERS, b"PERSIST", b"PEXPIRE")
 
 
 class Scope(Struct, frozen=True):
@@ -84,7 +85,7 @@ def _in_database(scope: Scope, request: Any) -> bool:
 
 
 def _plain_put(scope: Scope, request: m.Put) -> bool:
-    return _in_database(scope, request) and request.function in (b"", WITH_OTHERS)
+    return _in_database(scope, request) and request.function in PUT_FUNCTIONS
 
 
 def _plain_transaction(scope: Scope, request: Transact) -> bool:

@@ -193,6 +193,8 @@ class Scan(Wire, frozen=True, tag=4):
     """Whether a collection that cannot be one value may come as a description. If not, the scan fails."""
     quick: bool = False
     """Whether `r` owners are enough at once. Otherwise a slow member is waited for, half of the time."""
+    keys_only: bool = False
+    """Whether the values may be empty, as with `NO_VALUES`. Nodes before 0.6.0 ignore it."""
 
 
 class Explain(Wire, frozen=True, tag=5):

@@ -129,6 +129,7 @@ def test_every_message_needs_a_database_of_the_scope_or_is_denied():
     for kind in set(get_args(m.Message)) - MESSAGE_RULES.keys():
         assert not passes(kind(**dict.fromkeys(kind.__struct_fields__, 0))), kind
     assert not passes(replace(put, function=HOLD))
+    assert passes(replace(put, function=b"PEXPIRE"))
     assert not passes(replace(transaction, steps=(KeyStep(b"k", SCRIPT),)))
     assert not passes(replace(transaction, messages=(Publication(b"blog:a", b"", False),)))
 

@@ -22,10 +22,17 @@ from kvctl.cli.keys.options import KeyArg, KeyMode
 from kvctl.cli.keys.values import only_value, show_receipt
 from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.cli.line.words import Usage, key_mode, seconds
+from kvctl.client.blocking import put_step
 from kvctl.client.errors import Invalid, KvError
 from kvctl.effects import Changes, Reads
 from kvctl.operate.editing import ValueDraft
-from kvctl.operate.parts import fetch_to_edit
+from kvctl.operate.parts import (
+    describes_one_value,
+    fetch_to_edit,
+    fetch_without_pages,
+    lifetime_step,
+    set_lifetime,
+)
 from kvctl.output import suggest
 
 
@@ -58,7 +65,6 @@ def incr(
 
 def ttl(ctl: Ctl, key: KeyArg) -> None:
     """Print the remaining time to live of a key. Exits with 5 if it does not exist."""
-    from kvctl.operate.parts import fetch_without_pages
     from kvctl.output import Table, View, key_fields, utc
 
     item = only_value(ctl, fetch_without_pages(ctl.client(), key_bytes(key)))
@@ -84,13 +90,14 @@ def expire(
     ],
 ) -> None:
     """Set or remove the time to live of a key."""
-    from kvctl.operate.parts import fetch_or_describe, set_lifetime
-
     lifetime = None if after == "never" else seconds(after)
-    item = fetch_or_describe(ctl.client(), key_bytes(key))
+    item = fetch_without_pages(ctl.client(), key_bytes(key))
     if item.is_description:
-        set_lifetime(ctl.writer(), item.key, lifetime)
-        ttl(ctl, key)
+        if describes_one_value(item):
+            show_receipt(ctl, "put", put_step(ctl.writer(), lifetime_step(item.key, lifetime)))
+        else:
+            set_lifetime(ctl.writer(), item.key, lifetime)
+            ttl(ctl, key)
         return
     (value,) = only_value(ctl, item).siblings
     lasting = msgspec.structs.replace(value, expires_at=0)

@@ -12,6 +12,7 @@ import typer
 from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.cli.line.words import Usage
 from kvctl.client.admin.conversion import KEEPS, Converted, ConvertedCollection
+from kvctl.client.blocking import is_converted, scan_keys
 from kvctl.client.errors import Conflict, KvError
 from kvctl.effects import Changes
 from kvctl.output import Object, Table, View, key_fields, show, text_or_base64
@@ -51,13 +52,16 @@ def convert(
     client = ctl.writer()
     wanted = [key_bytes(key) for key in keys or ()]
     if prefix is not None:
-        found = client.scan(ctl.prefix(prefix), thorough=True)
+        found = scan_keys(client, ctl.prefix(prefix), thorough=True)
         wanted = [item.key for item in found if not item.register or len(item.record) > 1]
     done: list[Converted] = []
     errors: list[KvError] = []
     for key in wanted:
         try:
-            done.append(client.convert(key, keep=keep))
+            if prefix is None and is_converted(client, key):
+                done.append(Converted(key, b"", (), changed=False))  # no view shows its value
+            else:
+                done.append(client.convert(key, keep=keep))
         except KvError as error:
             errors.append(error)
             if not isinstance(error, Conflict):

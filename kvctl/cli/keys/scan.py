@@ -9,7 +9,7 @@ from __future__ import annotations
 import shutil
 import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import TYPE_CHECKING, Annotated
 
@@ -18,6 +18,7 @@ import typer
 from kvctl.cli.keys.options import KeyMode, Prefix
 from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.cli.line.words import Usage, key_mode, seconds
+from kvctl.client.blocking import Client, next_changes, scan_keys
 from kvctl.client.errors import Indeterminate, NoEndpoint, Overloaded, Unavailable
 from kvctl.effects import Reads
 from kvctl.output import suggest
@@ -82,14 +83,18 @@ def scan(
         raise Usage("--after cannot be used with --table: items are not in the order of their keys")
     start_of_keys = ctl.prefix(prefix)
     if match is None and table is None:
-        items = ctl.client().scan(start_of_keys, most, after=key_bytes(after), thorough=thorough)
+        read: Callable[..., Iterator[Item]] = Client.scan
+        if keys_only or count:
+            read = scan_keys
+        items = read(ctl.client(), start_of_keys, most, after=key_bytes(after), thorough=thorough)
     else:
         from kvctl.client import requests
         from kvctl.operate.browse import KeySearch
 
         search = KeySearch(start_of_keys, None if match is None else key_bytes(match), table)
         start = requests.key_bytes(key_bytes(after)) if after else b""
-        items = islice(search.items(ctl.client(), start), most and min(most, sys.maxsize))
+        matches = search.items(ctl.client(), start, keys_only=keys_only or count)
+        items = islice(matches, most and min(most, sys.maxsize))
     if count:
         return show_count(ctl, items)
     if short:
@@ -159,7 +164,6 @@ def watch(
     mode: KeyMode = None,
 ) -> None:
     """Print values as they change. It may skip a value that is quickly replaced."""
-    from kvctl.client.blocking import next_changes
     from kvctl.client.watching import KeyWatch
     from kvctl.render.keys import change_view
 

@@ -23,6 +23,7 @@ from kvctl.cli.keys.options import Prefix
 from kvctl.cli.keys.progressbar import expected_keys, progress_bar
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage
+from kvctl.client.blocking import scan_keys
 from kvctl.client.errors import Invalid, KvError
 from kvctl.effects import Changes, Reads
 from kvctl.output import (
@@ -134,7 +135,7 @@ def export_lines(ctl: Ctl, prefix: str, file: str | None, *, keep_permissions: b
         )
     if file is None and ctl.form_given in ("table", "wide", "tsv", "csv", "name"):
         for other in sources[1:]:
-            if any(other.scan(start_of_keys, 1, thorough=True)):
+            if any(scan_keys(other, start_of_keys, 1, thorough=True)):
                 ctl.note(f"database {other.db} is left out: a table shows one, as --db says")
         del sources[1:]
 

@@ -34,6 +34,7 @@ from kvctl.cli.keys.tables import copies_of_item, show_item
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, key_bytes
 from kvctl.cli.line.consent import would
 from kvctl.cli.line.words import Usage, count, key_mode, some_seconds
+from kvctl.client.blocking import fetch_in_detail, get_many_in_detail, scan_keys
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item, NotFound
 from kvctl.effects import Changes, Destroys, Parameters, Reads
@@ -244,7 +245,7 @@ def delete_prefix(ctl: Ctl, prefix: str, w: str | None, *, yes: bool, dry_run: b
     from kvctl.output import Table, View, show, tally
 
     start = ctl.prefix(prefix)
-    found = [item.key for item in ctl.client().scan(start, thorough=True)]
+    found = [item.key for item in scan_keys(ctl.client(), start, thorough=True)]
     verb = "begins" if len(found) == 1 else "begin"
     what = f"delete {tally(len(found), 'key')} that {verb} with '{show(prefix)}'"
     if dry_run:
@@ -327,7 +328,6 @@ def each(
     ctl: Ctl, keys: list[str], r: str | None, mode: str | None
 ) -> Iterable[tuple[bytes, bool]]:
     """Whether each of these keys has a value. Raises the error of the first that cannot be read."""
-    from kvctl.client.blocking import get_many_in_detail
     from kvctl.operate.parts import is_no_single_value
 
     found = get_many_in_detail(ctl.client(), map(key_bytes, keys), NO_VALUES, r=r, mode=mode)
@@ -367,6 +367,8 @@ def cp(
     except KvError as error:
         if not is_no_single_value(error):
             raise
+        if key == key_bytes(source):  # the copy would undo all writes since it was read
+            raise Invalid("FROM and TO are the same key") from None
         parts = read_parts(client, key_bytes(source), one_moment=True)
         if parts is None:
             raise Conflict("the key was replaced while it was read", "copy it again") from None
@@ -384,7 +386,7 @@ def _copy_is_strong(ctl: Ctl, source: Item, target: bytes, *, has_w: bool) -> bo
     from kvctl.operate.parts import is_no_single_value
 
     try:
-        there = ctl.client().fetch(target, r="one")
+        there = fetch_in_detail(ctl.client(), target, NO_VALUES, r="one")
     except KvError as error:
         if is_no_single_value(error):
             return True

@@ -101,8 +101,10 @@ def links(slot: Slot) -> list[Candidate]:
 
 def keys(slot: Slot) -> list[Candidate]:
     """Keys of the cluster that begin with what was typed."""
+    from kvctl.client.blocking import scan_keys
+
     with suppress(KvError), asking(slot) as client:
-        found = client.scan(os.fsencode(slot.typed), KEYS_MAX)
+        found = scan_keys(client, os.fsencode(slot.typed), KEYS_MAX)
         return [(item.key.decode(), "") for item in found if _typeable(item.key)]
     return []
 

@@ -89,12 +89,17 @@ def steps(key: bytes, keep: str | None) -> Generator[Request, Call, Converted]:
         done = done or result
 
 
+def has_strays(versions: Item, register: Item) -> bool:
+    """Whether a value or a delete of mode `eventual` stands beside a register."""
+    return versions.found or bool(missed_deletes(versions.record, register.record))
+
+
 def _beside_collection(
     versions: Item, register: Item, keep: str | None
 ) -> Generator[Request, Call, Converted]:
     """Drop what stands beside a large collection. That itself is never dropped: it could not be printed."""
     key = register.key
-    if not versions.found and not missed_deletes(versions.record, register.record):
+    if not has_strays(versions, register):
         return ConvertedCollection(key, None, (), changed=False)
     if keep != "strong":
         text = (

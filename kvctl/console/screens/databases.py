@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from textual.widget import Widget
 
-from kvctl.client.blocking import Client
+from kvctl.client.blocking import Client, scan_keys
 from kvctl.console.model.view import ClusterView
 from kvctl.console.questionpage import QuestionPage
 from kvctl.console.widgets.table import Column, KeyTable, Row
@@ -38,7 +38,7 @@ class DatabasesPage(QuestionPage[list[Row]]):
         for database in databases(client):
             name = f"db {database.db}"
             kind = "cache" if database.db in caches else "database"
-            keys = [item.key for item in database.scan(limit=COUNTED_MAX + 1, r=1)]
+            keys = [item.key for item in scan_keys(database, limit=COUNTED_MAX + 1, r=1)]
             if not keys:
                 empty.append(Row(name, ((name, "dim"), (kind, "dim"), ("empty", "dim"))))
             else:

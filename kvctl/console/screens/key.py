@@ -39,7 +39,7 @@ from kvctl.console.widgets.tones import Cell, Line, cut_middle, wrapped
 from kvctl.local.dotlog import remember_dots
 from kvctl.operate.elements import ElementDraft
 from kvctl.operate.fields import FieldDraft, FieldName, field_names
-from kvctl.operate.parts import fetch_or_describe, fetch_without_pages
+from kvctl.operate.parts import described_length, fetch_or_describe, fetch_without_pages
 from kvctl.operate.replicas import explain_sides
 from kvctl.output import show
 from kvctl.render.explain import dots_of
@@ -98,7 +98,7 @@ def fetch_details(client: Client, key: bytes) -> KeyDetails:
     mode = "strong" if is_register(explained) else "eventual"
     try:
         item = fetch_without_pages(client, key, mode)
-        if item.is_description and values.described_length(item) <= WHOLE_ROWS_MAX:
+        if item.is_description and described_length(item) <= WHOLE_ROWS_MAX:
             item = fetch_or_describe(client, key, mode)
     except KvError as error:
         problem = error.message

@@ -14,7 +14,7 @@ from msgspec import Struct
 from textual.binding import BindingType
 from textual.widget import Widget
 
-from kvctl.client.blocking import Client
+from kvctl.client.blocking import Client, scan_keys
 from kvctl.client.errors import Invalid, KvError
 from kvctl.console.actions import Action
 from kvctl.console.board import Board
@@ -68,7 +68,7 @@ def fetch_details(client: Client, partition: int) -> PartitionDetails:
     keys: list[bytes] = []
     scanned, problem = 0, ""
     try:
-        for item in client.scan(limit=SCAN_MAX, r=1):
+        for item in scan_keys(client, limit=SCAN_MAX, r=1):
             scanned += 1
             if partition_of(item.key, ring.q) == partition and len(keys) < KEYS_MAX:
                 keys.append(item.key)

@@ -18,6 +18,7 @@ from kvctl.client.items import Item, Sibling
 from kvctl.console.widgets.tones import Line, Span, cut_middle, fit, widest, width_of, wrapped
 from kvctl.facts.health import size, span
 from kvctl.operate.editing import COLLECTIONS, is_deeply_nested
+from kvctl.operate.parts import described_length
 from kvctl.operate.tables import TableItem
 from kvctl.output import escape, show, tally, utc
 
@@ -129,14 +130,8 @@ def summary_of(item: Item) -> str:
     return ", ".join(f"{row[0]}={row[-1]}" for row in table.rows)
 
 
-def described_length(item: Item) -> int:
-    """How many elements the description in an item names."""
-    text = next(sibling.value for sibling in item.siblings if sibling.is_description)
-    return int(text.split()[2].replace(b",", b""))
-
-
 def count_of(item: Item) -> str:
-    """The same in words."""
+    """The length of a described collection, in words."""
     length, kind = described_length(item), type_of(item)[0]
     if kind in COLLECTIONS:
         return tally(length, COLLECTIONS[kind][2])

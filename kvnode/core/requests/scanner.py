@@ -32,7 +32,7 @@ from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held, as_read, held_of, merge_held, with_register
 from kvnode.protocol.messages import Error, Failed, ReplicaScanned, Row, Scan, Scanned, ScanReplica
 from kvnode.protocol.redis.databases import MARK, STORED, client_key, scan_range, split_key
-from kvnode.protocol.redis.pages import is_readable_while_locked
+from kvnode.protocol.redis.pages import is_readable_while_locked, without_values
 from kvnode.protocol.replication import UNREADABLE
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import ALL, Address, Millis, NodeId, Record, Version, decode_record
@@ -280,6 +280,9 @@ class Scanner:
 
 def _for_client(ask: Scan, page: Scanned) -> Scanned:
     """A page with the keys that its client knows, and without those of other databases."""
+    if ask.keys_only:
+        rows = [Row(row.key, without_values(row.record)) for row in page.rows]
+        page = replace(page, rows=tuple(rows))
     beyond = scan_range(ask.db, b"", b"")[2]
     if beyond and page.after >= beyond:
         page = replace(page, after=page.rows[-1].key if page.rows else b"", more=False)

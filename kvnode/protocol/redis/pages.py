@@ -22,9 +22,18 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from kvnode.protocol.redis.databases import PAGES_HEADER
-from kvnode.protocol.redis.kinds import DESCRIBED, HEAD, HEAD_KINDS, STREAM, ZSET, kind_name
+from kvnode.protocol.redis.kinds import (
+    DESCRIBED,
+    HEAD,
+    HEAD_KINDS,
+    LIST,
+    SET,
+    STREAM,
+    ZSET,
+    kind_name,
+)
 from kvnode.protocol.ring import SLOTS, hash_slot
-from kvnode.protocol.types import KIND_BITS, Version, decode_record, encode_record
+from kvnode.protocol.types import HASH, KIND_BITS, Version, decode_record, encode_record
 
 PAGED_PROTOCOL = 5
 """The member protocol from which a head may be created."""
@@ -111,6 +120,16 @@ _unpack_head = msgspec.msgpack.Decoder(Head).decode
 def plain_bytes_max(page_bytes: int) -> int:
     """The size beyond which a collection gets a head, even if `max_pair_bytes` has room for it."""
     return page_bytes + page_bytes // 4
+
+
+def least_plain_bytes(kind: int, count: int, size: int) -> int:
+    """No more than the bytes that a collection would have as one value, and nearly as many.
+
+    size: that of the entries of all its trees (`core/functions/paged/entries.py`).
+    """
+    if kind == ZSET:
+        return size // 2 - 5 * count
+    return size - {LIST: 1, HASH: 15, SET: 17, STREAM: 0}[kind] * count
 
 
 def pack_head(head: Head, size: int) -> bytes:
@@ -214,6 +233,18 @@ def without_heads(record: bytes) -> bytes:
     if HEAD_MARK not in record:
         return record
     return encode_record([described(version) for version in decode_record(record)])
+
+
+def without_values(record: bytes) -> bytes:
+    """An encoded record in which each value is an empty string."""
+    if not record:
+        return record
+    return encode_record(
+        [
+            version if version.value is None else replace(version, value=b"", meta=0, intent=None)
+            for version in decode_record(without_heads(record))
+        ]
+    )
 
 
 def digest_of_page(page: bytes) -> bytes:

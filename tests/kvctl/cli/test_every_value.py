@@ -23,7 +23,7 @@ from kvctl.cli.line.running import Shared
 from kvctl.cli.line.tree import invoke, tree_of
 from kvctl.client import elements
 from kvctl.client.blocking import next_window
-from kvctl.client.items import Sibling
+from kvctl.client.items import Item, Sibling
 from kvctl.testing import cluster
 from kvnode.protocol.redis.kinds import COLLECTIONS
 from kvnode.protocol.requests import PAGED_DESCRIBED, Put, Written
@@ -280,3 +280,50 @@ def test_convert_drops_a_value_beside_a_stream_and_never_the_stream(node, redis)
                 kv.convert("mixed", keep=keep)
         assert kv.convert("mixed", keep="strong").dropped == (b"x",)
     assert b"strong already" in run("convert mixed") and redis.xlen("mixed") == 3
+
+
+@pytest.mark.parametrize(
+    ("line", "printed"),
+    [
+        ("exists k", b"yes"),
+        ("ttl k", b"never"),
+        ("expire k 1h", b"context"),
+        ("convert k", b"strong already"),
+        ("convert --prefix k", b"result"),
+        ("scan k --keys-only", b'"k"'),
+        ("scan k --count", b"1"),
+        ("scan --match k --count", b"1"),
+        ("delete --prefix k --yes", b'"1","0"'),
+        ("cp text k", b"context"),
+    ],
+)
+def test_what_needs_no_value_gets_none(redis, monkeypatch, line, printed):
+    fill(redis, "k", "list", range(5), PADDING)
+    redis.set("text", "short")
+    sizes, make_item = [], Item.__init__
+
+    def measured(item, key, record, *more, **options):
+        sizes.append(len(record))
+        make_item(item, key, record, *more, **options)
+
+    monkeypatch.setattr(Item, "__init__", measured)
+    assert printed in run(f"{line} -o csv").lower()
+    assert max(sizes) < len(PADDING)
+
+
+@pytest.mark.parametrize("kind", ["list", "set", "hash", "zset"])
+def test_expire_gives_a_receipt_for_all_that_can_be_one_value(node, redis, kind):
+    fill(redis, "k", kind, range(4_000), b"x" * 220)
+    receipt = json.loads(run("expire k 1h -o json"))
+    assert receipt["held_by"] == ["n1"] and redis.ttl("k") > 0
+    with node.client(timeout=30) as kv:
+        assert len(kv.get("k").siblings[0].members) == 4_000
+        kv.delete("k", if_match=json.loads(run("expire k never -o json"))["context"])
+    fill(redis, "k", kind, range(4_600), b"x" * 220)
+    assert json.loads(run("expire k never -o json"))["ttl_s"] is None
+
+
+def test_a_stream_is_not_replaced_by_its_own_copy(redis):
+    fill(redis, "k", "stream", range(3))
+    with pytest.raises(Invalid, match="same key"):
+        run("cp k k")

@@ -145,3 +145,12 @@ def test_a_get_has_as_much_detail_as_it_asks_for() -> None:
         assert got(via, b"k", requests.WHOLE_OR_DESCRIBED).endswith(b"e30")
         assert got(via, b"k", requests.NO_VALUES) == got(via, b"t", requests.NO_VALUES) == b""
         assert got(via, b"t", requests.WHOLE) == b"text"
+
+
+def test_a_scan_for_keys_has_no_values() -> None:
+    world = world_with("list", 5)
+    ask(world, "n1", "XADD s 1-1 f v", "SET t text", "SET u text", "DEL u")
+    for via in world.nodes:
+        page = world.ask(via, m.Scan(1, b"", b"", 9, DEFAULT, 0, keys_only=True))
+        values = {row.key: decode_record(row.record)[0].value for row in page.rows}
+        assert values == {b"k": b"", b"s": b"", b"t": b"", b"u": None}

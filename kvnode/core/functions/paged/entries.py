@@ -26,7 +26,7 @@ from kvnode.core.functions.integers import INT_MAX
 from kvnode.core.functions.paged.reader import PageReader
 from kvnode.core.functions.paged.tree import Tree
 from kvnode.protocol.redis.kinds import LIST, SET, STREAM, STREAM_ID_BYTES, ZSET
-from kvnode.protocol.redis.pages import GROUPED_ROOTS, Head
+from kvnode.protocol.redis.pages import GROUPED_ROOTS, Head, least_plain_bytes
 from kvnode.protocol.redis.streams import NO_ID
 from kvnode.protocol.types import HASH
 
@@ -91,8 +91,7 @@ class Paged(Struct, frozen=True, kw_only=True):
     @property
     def least_plain_bytes(self) -> int:
         """No more than the bytes that it would have as one value, and nearly as many."""
-        saved = {LIST: 1, HASH: 15, SET: 17, ZSET: 10, STREAM: 0}[self.kind]
-        return self.trees[0].size - saved * len(self.trees[0])
+        return least_plain_bytes(self.kind, len(self.trees[0]), len(self))
 
     def within(self, content: Content) -> Content:
         """A content with this collection, and the time to live and flags of another."""

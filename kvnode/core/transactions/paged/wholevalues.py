@@ -38,6 +38,7 @@ from kvnode.protocol.redis.pages import (
     head_of,
     kind_of,
     without_heads,
+    without_values,
 )
 from kvnode.protocol.requests import NO_VALUES, WHOLE, WHOLE_OR_DESCRIBED
 from kvnode.protocol.transactions import KeyStep, Transact
@@ -81,7 +82,8 @@ class WholeValues:
             detail = self._details[client, reply.rid]
             if type(reply) is Got and reply.record:
                 if detail != WHOLE_OR_DESCRIBED:
-                    messages[index] = replace(reply, record=_shortened(reply.record, detail))
+                    shortened = without_values if detail == NO_VALUES else without_heads
+                    messages[index] = replace(reply, record=shortened(reply.record))
                 elif has_head(reply.record):
                     continue  # it is held back
             del self._details[client, reply.rid]
@@ -200,17 +202,6 @@ class WholeValues:
                 return failure_of(problem)
             case _:
                 return too_large
-
-
-def _shortened(record: bytes, detail: int) -> bytes:
-    if detail != NO_VALUES:
-        return without_heads(record)
-    return encode_record(
-        [
-            version if version.value is None else replace(version, value=b"", meta=0, intent=None)
-            for version in decode_record(without_heads(record))
-        ]
-    )
 
 
 def _scan_has_head(page: Scanned) -> bool:
