@@ -9,6 +9,7 @@ figure without its age.
 app.py            the application: views, screens, commands
 board.py          what a page may read of the application and ask of it
 page.py           what all pages have in common; `questionpage.py` for those that ask the cluster
+pollingpage.py    a page that asks the cluster again and again
 periods.py        the time that a page shows, and the nodes' history of it
 screens           the pages
 widgets           what pages are made of

@@ -13,7 +13,6 @@ from typing import ClassVar
 from textual import work
 from textual.binding import BindingType
 from textual.containers import Container
-from textual.events import ScreenResume
 from textual.widget import Widget
 
 from kvctl.client.blocking import Client
@@ -23,6 +22,7 @@ from kvctl.console.board import Board
 from kvctl.console.keymap import Key, bindings
 from kvctl.console.model.view import ClusterView
 from kvctl.console.page import Page
+from kvctl.console.pollingpage import PollingPage
 from kvctl.console.screens.item import ItemPage
 from kvctl.console.screens.key import KeyPage
 from kvctl.console.screens.keys import STEP_S
@@ -74,7 +74,6 @@ class RankingPage(Page):
         super().__init__(board)
         self.names: dict[str, KeyName] = {}
         """The key of a row -> the key that it names."""
-        self.problem = ""
 
     def on_key_table_row_selected(self, event: KeyTable.RowSelected) -> None:
         """Open the page of a key or an item, or browse a prefix or a table."""
@@ -91,7 +90,7 @@ class RankingPage(Page):
             self.board.say("this request has no key to open", "dim")
 
 
-class ActivityScreen(RankingPage):
+class ActivityScreen(PollingPage[ClusterActivity], RankingPage):
     """What the clients of all nodes are doing."""
 
     NAME = "activity"
@@ -99,10 +98,7 @@ class ActivityScreen(RankingPage):
     BINDINGS: ClassVar[list[BindingType]] = bindings((LARGEST,))
 
     def __init__(self, board: Board) -> None:
-        super().__init__(board)
-        self._reader = ActivityReader()
-        self._found: ClusterActivity | None = None
-        self._asking = False
+        super().__init__(board, ActivityReader().read, EVERY_S)
 
     def body(self) -> Iterable[Widget]:
         """A summary, and three tables."""
@@ -115,35 +111,17 @@ class ActivityScreen(RankingPage):
         yield KeyTable(_columns(render.CLIENT_TITLES), id="clients", empty="")
 
     def on_mount(self) -> None:
-        """Set the titles, and ask once a second."""
+        """Set the titles."""
         titles = "Hot keys", "Slowest recent requests", "Clients"
         for table, title in zip(self.query(KeyTable), titles, strict=True):
             table.border_title, table.ranking = title, True
         super().on_mount()
-        self.set_interval(EVERY_S, self._ask)
-
-    def on_screen_resume(self, event: ScreenResume) -> None:
-        """Ask at once."""
-        self._ask()
-
-    @work(group="ask")
-    async def _ask(self) -> None:
-        if self._asking or not self.is_active or self.board.state.held:
-            return
-        self._asking = True
-        try:
-            self._found, self.problem = await self.board.asker.ask(self._reader.read), ""
-        except KvError as error:
-            self.problem = error.message
-        self._asking = False
-        self.renew()
 
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show the last answer."""
-        found, summary = self._found, self.query_one("#summary", Text)
-        if found is None or self.problem:
-            old = "not up to date: " * (found is not None)
-            summary.show([((f" {old}{self.problem or 'asking the nodes …'}", "warn"),)])
+        found, summary = self.answer, self.query_one("#summary", Text)
+        if found is None or self.warning:
+            summary.show([self.warning])
             return
         missing = render.missing_text(found)
         summary.show([((f" {missing}." * bool(missing), "warn"), f" {render.headline(found)}")])
@@ -211,6 +189,7 @@ class LargestPage(RankingPage):
     def __init__(self, board: Board) -> None:
         super().__init__(board)
         self._survey: SizeSurvey | None = None
+        self.problem = ""
 
     def body(self) -> Iterable[Widget]:
         """The progress, and two tables."""

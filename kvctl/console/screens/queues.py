@@ -9,16 +9,13 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
-from textual import work
 from textual.containers import Horizontal
-from textual.events import ScreenResume
 from textual.widget import Widget
 
-from kvctl.client.errors import KvError
 from kvctl.console.actions import Action
 from kvctl.console.board import Board
 from kvctl.console.model.view import ClusterView
-from kvctl.console.page import Page
+from kvctl.console.pollingpage import PollingPage
 from kvctl.console.screens.key import KeyPage
 from kvctl.console.text.figures import rate
 from kvctl.console.widgets.pane import Text
@@ -82,17 +79,13 @@ def _length(value: float) -> str:
     return rate(value) if value >= 10 else f"{value:.0f}"
 
 
-class QueuesScreen(Page):
+class QueuesScreen(PollingPage[facts.ClusterQueues]):
     """Whether the workers keep up."""
 
     NAME = "queues"
 
     def __init__(self, board: Board) -> None:
-        super().__init__(board)
-        self._reader = QueueReader(ROWS)
-        self._found: facts.ClusterQueues | None = None
-        self._problem = ""
-        self._asking = False
+        super().__init__(board, QueueReader(ROWS).read, EVERY_S)
 
     def body(self) -> Iterable[Widget]:
         """A summary, the queues, and the details of one."""
@@ -104,39 +97,19 @@ class QueuesScreen(Page):
             yield Plot(rate, id="rates")
 
     def on_mount(self) -> None:
-        """Set the titles, and keep asking."""
+        """Set the titles."""
         self.query_one("#queues").border_title = "Lists and streams"
         self.query_one("#groups").border_title = "Consumer groups"
         self.query_one("#length").border_title = "Length"
         self.query_one("#rates").border_title = "Elements per second"
         super().on_mount()
-        self.set_interval(EVERY_S, self._ask)
-
-    def on_screen_resume(self, event: ScreenResume) -> None:
-        """Ask at once."""
-        self._ask()
-
-    @work(group="ask")
-    async def _ask(self) -> None:
-        if self._asking or not self.is_active or self.board.state.held:
-            return
-        self._asking = True
-        try:
-            self._found = await self.board.asker.ask(self._reader.read)
-            self._problem = ""
-        except KvError as error:
-            self._problem = error.message
-        self._asking = False
-        self.renew()
 
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show the last answer. Rows are in the order of their names, so that they stay in place."""
-        found, summary = self._found, self.query_one("#summary", Text)
+        found, summary = self.answer, self.query_one("#summary", Text)
         table = self.query_one("#queues", KeyTable)
-        if found is None:
-            summary.show([((f" {self._problem or 'asking the nodes …'}", "warn"),)])
-        elif self._problem:
-            summary.show([((f" not up to date: {self._problem}", "warn"),)])
+        if found is None or self.warning:
+            summary.show([self.warning])
         else:
             summary.show([_summary(found)])
             table.set_empty(render.NONE_IN_USE)
