@@ -4,6 +4,7 @@
 
 A console without a terminal asks one real node. The time runs from `:key KEY` until the rows are
 there. The requests alone are timed too, since drawing costs the same for both and would hide them.
+They take a few milliseconds, so they get more pairs, and run before the threads of the console do.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from kvnode.protocol.redis.kinds import COLLECTIONS, LIST, SET, STREAM, ZSET, pa
 
 SIZES = 1_000, 1_000_000
 PAIRS, PART_ELEMENTS, RATIO_MAX, PATIENCE_S = 9, 10_000, 2.0, 30
+REQUEST_PAIRS = 99
 FIRST_MS = 1_790_000_000_000
 
 
@@ -96,15 +98,16 @@ async def measure(client: Client, target: Target, names: Sequence[str]) -> list[
     """Measure these types, and return those that miss the goal."""
     kinds = {name: kind for kind, name in COLLECTIONS.items()}
     keys = {name: [fill(client, kinds[name], count) for count in SIZES] for name in names}
+    for name, pair in keys.items():
+        asked = [[requests_ms(client, key) for key in pair] for _ in range(REQUEST_PAIRS)]
+        report(f"{name}, requests", asked)
     app, missed = live_console(target, readonly=True), []
     async with app.run_test(size=(120, 36)) as pilot:
         await pilot.pause()
         for name, pair in keys.items():
             opened = [[await opening_ms(app, key) for key in pair] for _ in range(PAIRS)]
-            asked = [[requests_ms(client, key) for key in pair] for _ in range(PAIRS)]
             if report(f"{name}, opening", opened) > RATIO_MAX:
                 missed.append(name)
-            report(f"{name}, requests", asked)
     return missed
 
 
