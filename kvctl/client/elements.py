@@ -32,6 +32,7 @@ T = TypeVar("T")
 STEP_ELEMENTS = 10_000
 UNKNOWN_FUNCTION = ("cannot read that transaction", "does not know that function")
 """What a node answers that is too old."""
+OLD_NODE = "kvctl needs nodes of release 0.6.0 or later for the elements of this collection"
 
 
 def reply_in(outcome: object, form: type[T]) -> T | None:
@@ -44,8 +45,7 @@ def reply_in(outcome: object, form: type[T]) -> T | None:
     if not isinstance(reply, dict):
         return None if reply is None else msgspec.msgpack.decode(reply, type=form)
     if reply["text"].endswith(UNKNOWN_FUNCTION):
-        text = "only nodes of release 0.6.0 or later give kvctl the elements of this collection"
-        raise Invalid(text, "upgrade the nodes, or use kvctl export")
+        raise Invalid(OLD_NODE, "upgrade the nodes, or use kvctl export")
     raise Invalid(reply["text"].removeprefix("ERR "))
 
 

@@ -44,7 +44,7 @@ TIMES_MS = range(10**12, 10**13)
 """The ids of a stream that are taken for times."""
 
 
-def element_rows(kind: int, listed: Sequence[SeenElement]) -> list[Row]:
+def element_rows(kind: int, listed: Sequence[SeenElement], *, is_excerpt: bool) -> list[Row]:
     """A row for each element."""
     counts = Counter(seen.element.name for seen in listed)
     rows = []
@@ -52,7 +52,10 @@ def element_rows(kind: int, listed: Sequence[SeenElement]) -> list[Row]:
         key = short_digest(seen.element.name).hex()
         if counts[seen.element.name] > 1:
             key += f" {seen.rank}"
-        rows.append(Row(key, _cells(kind, seen)))
+        cells = _cells(kind, seen)
+        if is_excerpt and kind == ZSET:
+            cells = "", *cells[1:]  # these are not the lowest members
+        rows.append(Row(key, cells))
     return rows
 
 
