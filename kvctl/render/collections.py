@@ -37,7 +37,9 @@ def as_json(value: bytes, meta: int, errors: str = "backslashreplace") -> bytes:
         )
     if isinstance(items, list):
         return msgspec.json.encode([_plain(item, errors) for item in items])
-    return msgspec.json.encode({_plain(k, errors): _plain(v, errors) for k, v in items.items()})
+    # Two names can have the same text, and one dict would drop a member.
+    pairs = (msgspec.json.encode({_plain(k, errors): _plain(v, errors)}) for k, v in items.items())
+    return b"{%b}" % b",".join(pair[1:-1] for pair in pairs)
 
 
 def readable(value: bytes, meta: int) -> bytes:

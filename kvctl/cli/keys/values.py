@@ -377,6 +377,8 @@ def cp(
     else:
         values = only_value(ctl, item).siblings
         strong = mode is None and _copy_is_strong(ctl, item, key, has_w=w is not None)
+        if key == item.key and not if_absent:
+            options = options._replace(if_match=item.context)
         written = write_copy(client, key, CopiedValue(values, strong), options)
     show_receipt(ctl, "put", written, judged=if_absent)
 

@@ -18,7 +18,7 @@ import pytest
 from redis import Redis
 
 from kvctl import Client, Conflict, Invalid, KvError
-from kvctl.cli.keys import get, largevalues
+from kvctl.cli.keys import get, largevalues, values
 from kvctl.cli.line.running import Shared
 from kvctl.cli.line.tree import invoke, tree_of
 from kvctl.client import elements
@@ -327,3 +327,17 @@ def test_a_stream_is_not_replaced_by_its_own_copy(redis):
     fill(redis, "k", "stream", range(3))
     with pytest.raises(Invalid, match="same key"):
         run("cp k k")
+
+
+def test_a_copy_onto_itself_undoes_no_write(redis, monkeypatch):
+    redis.rpush("k", "first")
+    run("cp k k")
+    monkeypatch.setattr(values, "only_value", lambda _, item: redis.rpush("k", "second") and item)
+    with pytest.raises(Conflict):
+        run("cp k k")
+    assert redis.llen("k") == 2
+
+
+def test_get_prints_both_members_whose_names_read_alike(redis):
+    redis.zadd("k", {b"\xff": 1, rb"\xff": 2})
+    assert json.loads(run("get k"), object_pairs_hook=list) == [(r"\xff", 1), (r"\xff", 2)]

@@ -76,6 +76,7 @@ def test_a_change_happens_once_and_its_undo_brings_all_back(kind: str) -> None:
             assert call(world, swap) is None
             undo = replace(swap, old=new, new=old, place=done.place)
             assert call(world, undo).length == 30
+            assert call(world, undo) is None
             assert ask(world, "n3", read) == original
 
 

@@ -31,7 +31,7 @@ from kvnode.core.functions.paged.entries import (
     paged_in,
     scored,
 )
-from kvnode.core.functions.paged.listplaces import fingerprint_of, locate, place_at
+from kvnode.core.functions.paged.listplaces import fingerprint_of, is_back, locate, place_at
 from kvnode.core.functions.paged.reader import DAMAGED
 from kvnode.core.functions.paged.tree import Tree
 from kvnode.core.functions.paged.views import PagedDict, PagedList, empty, extended
@@ -206,6 +206,8 @@ def _swap_in_list(paged: Paged, swap: ElementSwap) -> tuple[Paged | None, ListPl
     else:
         index = len(paged.trees[0])
     if index is None:
+        return None, None
+    if swap.place is not None and not old and is_back(paged.trees[0], swap.place, index, new[0]):
         return None, None
     elements = PagedList(paged)
     elements[index : index + len(old)] = new

@@ -47,6 +47,16 @@ def locate(tree: Tree, place: ListPlace, seen: list[bytes], reach: int) -> int |
     return found.pop() if len(found) == 1 else None
 
 
+def is_back(tree: Tree, place: ListPlace, gap: int, element: bytes) -> bool:
+    """Whether an element that was deleted at an end of the list stands beside its gap again.
+
+    Such a gap has neighbours on one side only, so it is still found after it was filled.
+    """
+    start = gap if place.before else max(gap - 1, 0)
+    stop = gap if place.after else min(gap + 1, len(tree))
+    return element in tree.slice(start, stop)
+
+
 def _around(tree: Tree, centre: int, reach: int) -> tuple[int, list[bytes]]:
     """The entries within reach and their neighbours, with the index of the first."""
     reach += config.LIST_NEIGHBOURS
