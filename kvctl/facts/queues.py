@@ -15,6 +15,8 @@ from kvnode.protocol.redis.kinds import LIST, STREAM
 HISTORY_MS = QUEUE_INTERVAL_MS * QUEUE_INTERVALS
 STEADY_SHARE, STEADY_PER_S = 0.05, 0.2
 """A backlog is steady if it changes by no more than this share of its traffic, or than this rate."""
+BATCH_S = 2.0
+"""A backlog of no more than the input of this time is not growing: its workers may be between two reads."""
 BULLMQ_MARKER, BULLMQ_LIST = b":marker", b":wait"
 """The workers of BullMQ wait on a sorted set beside their list."""
 CELERY_PRIORITY = b"\x06\x16"
@@ -104,6 +106,8 @@ def outlook_of(backlog: int, change_per_s: float, in_per_s: float) -> Outlook:
         return Outlook(EMPTY, 0.0)
     if not (change_per_s or in_per_s):
         return Outlook(IDLE)
+    if change_per_s > 0 and backlog <= BATCH_S * in_per_s:
+        return Outlook(STEADY)
     both_ways = in_per_s > max(0.0, change_per_s)
     if both_ways and abs(change_per_s) <= max(STEADY_SHARE * in_per_s, STEADY_PER_S):
         return Outlook(STEADY)

@@ -49,7 +49,9 @@ def meta_problem(value: bytes | None, meta: int) -> str:
     if value is None:
         return "a delete or a function has no kind and no flags"
     if kind ^ DESCRIBED in COLLECTIONS:
-        return "this only describes a large collection: copy that with kvctl cp, or export and import"
+        return (
+            "this only describes a large collection: copy that with kvctl cp, or export and import"
+        )
     if kind not in KIND_NAMES or lease >> LEASE_BITS:
         return f"meta {meta} is not the kind and flags of any value"
     return "" if kind == STRING else kind_problem(kind, value)

@@ -31,4 +31,4 @@ async def test_every_write_of_random_keys_was_saved_or_confirmed(node, seed, mon
         async with browsing(kv) as (app, pilot):
             monkey = Monkey(seed, kv, redis, app, pilot)
             await monkey.run()
-    print(f"seed {seed}: {dict(monkey.writes)}")
+    print(f"seed {seed}: {monkey.steps_on_windows} steps on windows, {dict(monkey.writes)}")

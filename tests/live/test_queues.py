@@ -41,6 +41,8 @@ def test_the_reports_of_nodes_add_up():
         ((0, 1, 1), "empty"),
         ((9, 0, 0), "idle"),
         ((9, 1, 100), "steady"),
+        ((20, 10, 16), "steady"),
+        ((40, 10, 16), "growing"),
         ((9, 0.1, 0.1), "growing"),
         ((9, -0.1, 0), "draining"),
     ],

@@ -67,7 +67,7 @@ def _cells(kind: int, seen: SeenElement) -> tuple[Cell, ...]:
         return (f"{seen.rank:,}", "dim"), (name, "accent"), value
     if kind == STREAM:
         return (name, "accent"), _time_of(seen.element.name), value
-    return (f"{seen.rank:,}", "accent"), name
+    return (f"{seen.rank:,}", "accent"), name or ("(empty)", "dim")
 
 
 def _time_of(entry_id: bytes) -> Cell:

@@ -20,6 +20,7 @@ from textual.widgets import Input, Static, TextArea
 
 from kvctl.client.items import Sibling
 from kvctl.console import periods
+from kvctl.console.elementtable import ElementTable
 from kvctl.console.keymap import SCREEN_TABS
 from kvctl.console.screens.evidence import EvidencePage
 from kvctl.console.widgets.dialogs import Confirm, Form
@@ -141,6 +142,7 @@ class Monkey:
         self.redis = redis
         self.added = 0
         """How many elements the other client has added to the large collection."""
+        self.steps_on_windows = 0
         self.consents = []
         self.writes = Counter()
         self.databases = {0}
@@ -270,6 +272,7 @@ class Monkey:
 
     async def _step(self):
         rng, app = self.rng, self.app
+        self.steps_on_windows += any(table.window for table in app.screen.query(ElementTable))
         chance = rng.random()
         if chance < 0.12:
             key = rng.choice(list(NAMES))
