@@ -82,7 +82,7 @@ class Driver:
         """Whether the next turn has something to do already."""
         if self._fence is not None and self._fence != self.node.snapshots.fence:
             return True
-        return bool(self.lost) or self._outbox.ready
+        return bool(self.lost or self._outbox.ripe)
 
     def stop(self, door_prefix: bytes) -> None:
         """Begin a clean stop, right after a turn. Turns go on until `finish`, within `STOP_S_MAX`.

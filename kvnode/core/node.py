@@ -332,7 +332,7 @@ class Node:
             if self._notifications.changes.wanted:
                 self._notifications.changes.on_durable(durable)
             outbox.committed(durable)
-        if outbox.ready:
+        if outbox.ripe:
             self._go_on()
 
     def _go_on(self) -> None:

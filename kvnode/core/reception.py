@@ -223,7 +223,9 @@ class Reception:
 
     def _on_own(self, ask: Get | Put | Transact) -> None:
         """A request of one of this node's tasks."""
-        if isinstance(ask, Transact):
+        if type(ask) is Put:
+            return self.on_put(self._local.me, ask)
+        if type(ask) is Transact:
             return self.transactions.on_transact(self._local.me, ask)
         return self._on_request(self._local.me, ask)
 

@@ -18,6 +18,7 @@ faults.py        faults that someone orders inside a node
 wire.py          base and fields that all messages share, and the errors
 rules.py         what each message declares: role, epoch rule, validation
 codec.py         frames: messages to bytes and back
+crc.py           the checksum of registers and of the log
 context.py       the token that hands a client's knowledge back with its next write
 authors.py       names of writes, by which several attempts are one write
 ranking.py       which node to ask first, and when to ask a second one

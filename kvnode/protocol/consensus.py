@@ -19,11 +19,11 @@ from __future__ import annotations
 from collections.abc import Sized
 from enum import IntEnum
 from typing import Annotated, TypeAlias
-from zlib import crc32
 
 from msgspec import Meta, Struct
 
 from kvnode import config
+from kvnode.protocol.crc import crc32
 from kvnode.protocol.rules import Checks, EpochRule, Role, Rules
 from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, Time, WireKey
 from kvnode.protocol.wire import Blob, Count, Digest, Rid, Text, Wire

@@ -114,11 +114,10 @@ class Transact(Wire, frozen=True, tag=35):
     @property
     def keys(self) -> list[bytes]:
         """Every key that it uses, once."""
+        if len(self.steps) == 1 and (one := self.steps[0]).key and not (self.watched or one.more):
+            return [one.key]
         if not self.steps:
             return [*dict.fromkeys([*self.gets, *self.watched])]
-        first = self.steps[0]
-        if len(self.steps) == 1 and first.key and not (self.watched or first.more):
-            return [first.key]
         keys = dict.fromkeys(map(_key_of, self.steps))
         if b"" in keys:
             keys = dict.fromkeys(s.key for s in self.steps if s.key or s.function != SCRIPT)

@@ -75,7 +75,8 @@ class Loop:
         if doors is not None:
             self._local.requests.doors = doors.counts
             doors.paged_keys = self._local.paged_keys.hinted
-            doors.largest_pair_bytes = lambda: node.local.caches.largest_pair_bytes
+            caches = node.local.caches
+            doors.largest_pair_bytes = lambda: caches.largest_pair_bytes
         self._local.activity.directory = ConnectedClients(self._sockets, doors)
         self._monitor = monitor
         self.recorder: Recorder | None = None
@@ -227,7 +228,7 @@ class Loop:
         if self._sockets.security is not None:
             self._sockets.security.on_turn(self._local.now, self._doors, self._local.event)
         if self._doors is not None:
-            self._doors.on_turn(self._local.now, self._local.clock.wall + self._local.median_ahead)
+            self._doors.on_turn(self._local.now, self._local.cluster_wall)
             while self._doors.bugs:
                 why = self._bugs.write(self._doors.bugs.pop())
                 self._local.event(

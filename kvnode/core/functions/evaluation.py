@@ -68,7 +68,7 @@ class ScriptJob(Struct, array_like=True, gc=False):
     """Whether every member can read consumer groups."""
 
 
-class ScriptResult(Struct, array_like=True, gc=False):
+class ScriptResult(Struct, array_like=True, omit_defaults=True, gc=False):
     """What a job has answered, and what it would write."""
 
     rid: int
@@ -77,6 +77,8 @@ class ScriptResult(Struct, array_like=True, gc=False):
     changes: dict[bytes, Content]
     oversized: list[bytes] = []
     """The names of keys whose writes were refused for their size."""
+    work_us: tuple[int, ...] = ()
+    """The processor time of each transaction in the Lua process."""
     latest: int = 0
     """The latest microsecond that a script has got from `TIME`; 0 if none has asked."""
     messages: tuple[tuple[int, Publication], ...] = ()
@@ -96,8 +98,6 @@ class ScriptResult(Struct, array_like=True, gc=False):
     """Keys of the job that no script or command has looked at."""
     unsupported: tuple[tuple[int, str], ...] = ()
     """The unsupported commands that scripts have called, each with the place of its transaction."""
-    work_us: tuple[int, ...] = ()
-    """The processor time of each transaction in the Lua process."""
     flows: tuple[QueueFlow, ...] = ()
     """What the changes do to lists and streams."""
 
@@ -105,6 +105,11 @@ class ScriptResult(Struct, array_like=True, gc=False):
 _encode = msgspec.msgpack.Encoder().encode
 _digest = blake2b(digest_size=16)
 _decoder = msgspec.msgpack.Decoder(tuple[bytes | None, int, int, int])
+
+
+VERBATIM_PROTOCOL, _VERBATIM_BYTES_MAX = 6, 200
+_VERBATIM = bytes(_digest.digest_size)
+"""Precedes a content that stands in place of its digest, so that it is longer than any digest."""
 
 
 def digest_of(content: Content) -> bytes:
@@ -122,9 +127,15 @@ def _packed(content: Content) -> bytes:
     return _encode((content.value, content.expires_at, content.flags, content.kind))
 
 
-def swapping(old: Content, new: Content, *, dated: bool = False) -> tuple[bytes, ...]:
-    """The arguments of `kv:swap`. `dated`: the new content depends on the time of the old version."""
-    args = digest_of(old), _packed(new)
+def swapping(
+    old: Content, new: Content, *, dated: bool = False, verbatim: bool = False
+) -> tuple[bytes, ...]:
+    """The arguments of `kv:swap`. `dated`: the new content depends on the time of the old version.
+
+    verbatim: whether a short content may stand in place of its digest, which spares both sides a hash.
+    """
+    short = verbatim and old.value is not None and len(old.value) <= _VERBATIM_BYTES_MAX
+    args = _VERBATIM + _packed(old) if short else digest_of(old), _packed(new)
     return (*args, old.cas.to_bytes(8)) if dated else args
 
 
@@ -132,7 +143,8 @@ def swap(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """`kv:swap`: writes a content if the key has the one with this digest, and tells whether it has. A
     third argument is the latest time that its version may have.
     """
-    if args[0] != digest_of(content) or (args[2:] and content.cas > int.from_bytes(args[2])):
+    found = _VERBATIM + _packed(content) if len(args[0]) > len(_VERBATIM) else digest_of(content)
+    if args[0] != found or (args[2:] and content.cas > int.from_bytes(args[2])):
         return Outcome(0)
     try:
         value, expires_at, flags, kind = _decoder.decode(args[1])

@@ -502,7 +502,7 @@ class Membership:
         middle = sorted(ahead[: len(ahead) - 1] if len(ahead) % 2 == 0 else ahead)
         assert len(middle) % 2, f"no clock is the middle one of {middle}"
         median = middle[len(middle) // 2]
-        self._local.median_ahead = median if abs(median) > config.CLOCK_TOLERANCE_MS else 0
+        self._local.set_median_ahead(median if abs(median) > config.CLOCK_TOLERANCE_MS else 0)
         self._judge_own_clock(-median)
 
     def on_clock_jump(self, by_ms: int) -> None:

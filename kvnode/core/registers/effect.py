@@ -52,9 +52,10 @@ def effect_of(
     if not first.function:
         return version_of(ballot, (first.value, first.expiry(wall), first.meta)), ()
     content = content_of(current[0]) if current else GONE
-    if first.function == b"SET" and len(asks) == 1 and not (content.kind or first.after):
-        # The same as below, for the most frequent write. It has no list to count.
-        outcome = functions.apply(b"SET", first.args, content, wall)
+    replaces = (first.function == b"SET" and not content.kind) or first.function == SWAP
+    if replaces and len(asks) == 1 and first.after < ballot.time:
+        # The same as below, for the most frequent writes. They have no list to count.
+        outcome = functions.apply(first.function, first.args, content, wall)
         outcome = within(limit, first.key, content, outcome)
         version = None if outcome.content is None else version_of(ballot, stored(outcome.content))
         return version, (pack_reply(outcome.reply),)

@@ -76,7 +76,7 @@ class Intake:
         problem = strong_problem(ask, limit)
         if problem:
             return Refusal(Error.INVALID, problem, "")
-        named = isinstance(ask, Put) and (ask.deadline or ask.author)
+        named = type(ask) is Put and (ask.deadline or ask.author)
         if named and isinstance(ask, Put) and 0 < ask.deadline < local.steady:
             return Refusal(Error.REFUSED, AFTER_DEADLINE, "")
         if local.standing.refusal:

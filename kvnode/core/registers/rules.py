@@ -45,11 +45,14 @@ def name_problem(ask: Get | Put, wall: WallMillis, oldest_ms: int) -> str:
     return ""
 
 
+_MAJORITIES = DEFAULT, MAJORITY
+
+
 def strong_problem(ask: Get | Put, limit: int) -> str:
     """What is wrong with a request in mode `strong`; empty if it can be served."""
-    if (ask.w if isinstance(ask, Put) else ask.r) not in (DEFAULT, MAJORITY):
+    if (ask.w if type(ask) is Put else ask.r) not in _MAJORITIES:
         return "mode strong always asks a majority of the owners: leave r and w out"
-    if not isinstance(ask, Put):
+    if type(ask) is not Put:
         return ""
     if ask.siblings:
         return "mode strong keeps no siblings"

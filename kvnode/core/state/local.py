@@ -64,6 +64,7 @@ class Local:
         "caches",
         "clock",
         "clocks_apart",
+        "cluster_wall",
         "contention",
         "counters",
         "damage",
@@ -180,6 +181,8 @@ class Local:
         """How far the members' wall clocks are apart, in ms, as far as this node can tell."""
         self.median_ahead = 0
         """How far the median of the members' wall clocks is ahead of this node's, in ms."""
+        self.cluster_wall: WallMillis = 0
+        """The time that a majority of the members' clocks has reached. Times to live count from it."""
         self.majority_ahead: int | None = None
         """The least that a majority of the clocks is ahead; None while fewer have been heard."""
         self.skewed = False
@@ -198,6 +201,7 @@ class Local:
         assert now >= self.now
         self.now = now
         self.clock.wall = wall
+        self.cluster_wall = wall + self.median_ahead
         self.steady = int(now + self._steady_ahead)
         before, self._wall_ahead = self._wall_ahead, wall - now
         return self._wall_ahead - before
@@ -207,10 +211,10 @@ class Local:
         """The wall clock of this turn."""
         return self.clock.wall
 
-    @property
-    def cluster_wall(self) -> WallMillis:
-        """The time that a majority of the members' clocks has reached. Times to live count from it."""
-        return self.clock.wall + self.median_ahead
+    def set_median_ahead(self, ms: int) -> None:
+        """The members' clocks were compared anew."""
+        self.median_ahead = ms
+        self.cluster_wall = self.clock.wall + ms
 
     @property
     def expires_by(self) -> WallMillis:

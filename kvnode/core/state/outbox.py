@@ -117,7 +117,7 @@ class Outbox:
         """What this turn wants to be called when its writes are durable."""
         self._later: deque[tuple[int, list[Due]]] = deque()
         """The same of earlier turns, each with the turn that must be durable first."""
-        self._ripe: list[Due] = []
+        self.ripe: list[Due] = []
         """What the next turn begins with."""
         self._submitted = 0
         """The last turn that wrote anything."""
@@ -163,7 +163,7 @@ class Outbox:
 
     def soon(self, act: Callable[[T], object], what: T) -> None:
         """Call `act(what)` when the next turn begins."""
-        self._ripe.append((act, what))
+        self.ripe.append((act, what))
 
     def reply(self, to: Address, message: Message, *, volatile: bool) -> None:
         """An ack if it shows a write that is not durable yet, else a send."""
@@ -379,17 +379,15 @@ class Outbox:
         if self.postponed:
             for to in [to for to in self.postponed if to in self._sends or to in self._acks]:
                 self._sends[to] = self.postponed.pop(to) + self._sends.get(to, [])
-        own = self._sends.pop(self._me, None)
-        if own is not None:
-            self._ripe.append((None, own))
-        own = self._acks.pop(self._me, None)
-        if own is not None:
-            self._dues.append((None, own))
+        if self._me in self._sends:
+            self.ripe.append((None, self._sends.pop(self._me)))
+        if self._me in self._acks:
+            self._dues.append((None, self._acks.pop(self._me)))
         if self._writes or self._aside is not None:
             self._submitted = self._number
         if self._dues:
             if self._submitted <= self.durable:
-                self._ripe += self._dues
+                self.ripe += self._dues
             else:
                 self._later.append((self._submitted, self._dues))
             self._dues = []
@@ -402,8 +400,10 @@ class Outbox:
             self.written = self._number
         self._voted = False
         self._number += 1
-        self._sends, self._acks, self._writes, self._aside, self._control = {}, {}, {}, None, {}
-        self._confirmed = {}
+        self._sends, self._acks, self._writes = {}, {}, {}
+        self._aside, self._control = None, {}
+        if self._confirmed:
+            self._confirmed = {}
         return turn
 
     @property
@@ -426,16 +426,16 @@ class Outbox:
         while self.unsynced_votes and self.unsynced_votes[0][0] <= number:
             self.unsynced_votes.popleft()
         while self._later and self._later[0][0] <= number:
-            self._ripe += self._later.popleft()[1]
+            self.ripe += self._later.popleft()[1]
 
     @property
     def ready(self) -> bool:
         """Whether something is due at once, so that the next turn should begin."""
-        return bool(self._ripe)
+        return bool(self.ripe)
 
     def due(self) -> list[Due]:
         """What waited for a commit that has returned, and what this node told itself."""
-        ripe, self._ripe = self._ripe, []
+        ripe, self.ripe = self.ripe, []
         return ripe
 
     def check_invariants(self) -> None:

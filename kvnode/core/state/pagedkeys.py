@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from kvnode import config
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.values.consensus import HEAD_BYTES
+from kvnode.protocol.redis.databases import PAGES_HEADER
 from kvnode.protocol.redis.kinds import HEAD_KINDS
 from kvnode.protocol.redis.pages import (
     GROUPS_MARK,
@@ -57,6 +58,8 @@ class PagedKeys:
 
     def on_written(self, registers: Mapping[bytes, bytes]) -> None:
         """Look for the first head, and the first group, among the registers of a turn."""
+        if self.stored and max(registers, default=b"") >= PAGES_HEADER:
+            registers = {k: v for k, v in registers.items() if not k.startswith(PAGES_HEADER)}
         if b"".join(registers.values()).find(GROUPS_MARK if self.stored else HEAD_MARK) < 0:
             return
         for register in registers.values():

@@ -62,6 +62,7 @@ class Task(Struct, eq=False):
     answers: dict[int, Outcome] = {}
     """Request id -> its answer. Invariant: between turns one is missing of those that were sent."""
     sent: int = 0
+    """How many of several requests have left."""
     failure: Failed | None = None
     received: int = 0
     """The bytes of the values among `answers`."""
@@ -100,7 +101,7 @@ class Tasks:
     def _advance(self, task: Task, value: object) -> None:
         try:
             asks = task.steps.send(value)
-            while isinstance(asks, Future) or not asks:
+            while not asks or (type(asks) is not list and isinstance(asks, Future)):
                 if not isinstance(asks, Future):
                     asks = task.steps.send([])
                 elif asks.done:
@@ -110,18 +111,18 @@ class Tasks:
                     return
         except StopIteration:
             return
-        task.asks, task.sent = asks, 0
+        task.asks = asks
+        self.transactions += task.of_transaction
         if task.answers:
             task.answers, task.failure = {}, None
             task.received = 0
-        self.transactions += task.of_transaction
-        self._send(task, config.TRANSACTION_ASKED_MAX)
+        if len(asks) > 1:
+            asks = asks[: config.TRANSACTION_ASKED_MAX]
+            task.sent = len(asks)
+        self._send(task, asks)
 
-    def _send(self, task: Task, most: int) -> None:
-        asks = task.asks[task.sent : task.sent + most] if len(task.asks) > 1 else task.asks
-        task.sent += len(asks)
-        ballots = 2 if task.of_transaction else 1
-        task.given_up = self._local.now + ballots * config.BALLOT_LIFE_MS
+    def _send(self, task: Task, asks: Sequence[OwnRequest]) -> None:
+        task.given_up = self._local.now + (1 + task.of_transaction) * config.BALLOT_LIFE_MS
         for ask in asks:
             self._asked[ask.rid] = task
             if type(ask) is ScriptJob:
@@ -143,7 +144,8 @@ class Tasks:
         elif task.sent < len(task.asks):
             self._count(task, answer)
         if task.sent < len(task.asks) and task.failure is None:
-            self._send(task, 1)
+            task.sent += 1
+            self._send(task, [task.asks[task.sent - 1]])
         elif len(task.answers) == task.sent:
             self.transactions -= task.of_transaction
             unsent = task.failure or answer

@@ -1,7 +1,7 @@
 """One batch of the commit queue: evaluate, validate, commit.
 
 Promises: every reply rests on contents that its keys held at one moment, at which its writes took effect.
-Never: holds a lock while a batch is evaluated for the first time.
+Never: holds a lock while a script is evaluated for the first time.
 
     evaluate     on guesses, without a lock (`plan.py`)
     validate     by one read, by `kv:swap`, by staging (`oneround.py`), or by locks (`locking.py`)
@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.functions import GONE, Content, Reply
 from kvnode.core.functions.content import version_of
-from kvnode.core.functions.evaluation import swapping
+from kvnode.core.functions.evaluation import VERBATIM_PROTOCOL, swapping
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.state.local import Local
 from kvnode.core.tasks.scheduler import Coroutine, Future, Tasks
@@ -88,26 +88,32 @@ class BatchHost(Protocol):
 class BatchCommit:
     """One batch."""
 
+    _extra_keys = 0
+    locks = False
+    """Whether it has begun to stage or to lock."""
+
     def __init__(self, host: BatchHost, members: list[Pending]) -> None:
         self._host = host
         self._local = local = host.local
         self.members = members
-        self.planner = Planner(local, host.tasks, host.evaluator, members)
+        self.planner = planner = Planner(local, host.tasks, host.evaluator, members)
         self.claimed: list[bytes] = []
         self.began = now = local.now
-        self.allowed_ms: Millis = config.FOREVER_MS
-        self._must_lock = False
-        self.has_forwarded = False
+        self._must_lock = self.has_forwarded = False
+        allowed_ms: Millis = config.FOREVER_MS
         for each in members:
-            self.allowed_ms = min(self.allowed_ms, each.timeout, each.deadline - now)
-            self._must_lock |= each.must_lock
-            self.has_forwarded |= each.receipt is not None
+            if each.timeout < allowed_ms:  # by hand: `min` costs more than the rest
+                allowed_ms = each.timeout
+            if each.deadline - now < allowed_ms:
+                allowed_ms = each.deadline - now
+            if each.must_lock:
+                self._must_lock = True
+            if each.receipt is not None:
+                self.has_forwarded = True
             self.claimed += each.keys
-        self._extra_keys = 0
-        self._declared = len(self.planner.keys) + len(self.planner.overwritten)
+        self.allowed_ms = allowed_ms
+        self._declared = len(planner.keys) + len(planner.overwritten)
         self._rank = new_rank(local)
-        self.locks = False
-        """Whether it has begun to stage or to lock."""
 
     @property
     def _deadline(self) -> Millis:
@@ -181,14 +187,14 @@ class BatchCommit:
                 return plan
             if not plan.changes:
                 return plan.replies
-            swap = self._put(
-                key, SWAP, swapping(plan.reads[key], plan.changes[key], dated=plan.after > 0)
-            )
+            verbatim = self._local.protocol >= VERBATIM_PROTOCOL
+            old, new = plan.reads[key], plan.changes[key]
+            swap = self._put(key, SWAP, swapping(old, new, dated=plan.after > 0, verbatim=verbatim))
             (answer,) = yield [replace(swap, after=plan.after) if plan.after else swap]
             if type(answer) is Written and answer.reply == _SWAPPED:
                 return plan.replies
             if failure := reply_of(answer):
-                planner.failed_keys.add(key)
+                planner.failed_keys |= {key}
                 return failure
             host.raced.setdefault(key, self._local.now + config.CONTENDED_MS)
             planner.forget_guesses()
@@ -202,7 +208,7 @@ class BatchCommit:
             return plan
         content = yield from self._host.evaluator.copies.get(key, max(1, int(self.allowed_ms)))
         if isinstance(content, Failed):
-            self.planner.failed_keys.add(key)
+            self.planner.failed_keys |= {key}
             return content
         if plan.holds_with({key: content}):
             return plan

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
+from operator import attrgetter
 
 from msgspec.structs import replace
 
@@ -54,6 +55,7 @@ from kvnode.protocol.transactions import (
 from kvnode.protocol.types import DEFAULT, STRONG, Address, Intent, Millis, Record
 
 _ARRAY_OF_ONE, _NULL = pack_reply((None,))[:1], pack_reply(None)
+_function_of = attrgetter("function")
 _ON_STORED = (READ_STORED, b"kv:write")
 _STORED_KINDS = frozenset((b"%d" % kind,) for kind in PAGED_KINDS)
 
@@ -101,7 +103,7 @@ class Transactions:
     def on_transact(self, client: Address, ask: Transact) -> None:
         """Begin a transaction, or refuse it before it leaves a trace."""
         local, keys, steps = self._local, ask.keys, len(ask.steps or ask.gets)
-        functions = {step.function for step in ask.steps}
+        functions = set(map(_function_of, ask.steps))
         if problem := transaction_problem(keys, steps):
             refusal = Error.INVALID, problem
         elif not functions.isdisjoint(_ON_STORED) and client != local.me and _uses_stored(ask):
@@ -142,8 +144,7 @@ class Transactions:
     ) -> Pending:
         """A transaction for the commit queue. Clients of Redis and memcached have no deadline of their own."""
         now, timeout = self._local.now, self._timeout(ask)
-        pending = Pending(ask, keys, answer, timeout, now + timeout)
-        pending.client = client
+        pending = Pending(ask, keys, answer, timeout, now + timeout, client)
         if keys and keys[0] >= TABLES_HEADER:
             pending.must_lock = True
             pending.may_forward = False

@@ -61,9 +61,11 @@ class Copies:
         ended = 0 < version.expires_at <= self._local.cluster_wall
         return Content(None, cas=version.time) if ended else content_of(version)
 
-    def guess(self, key: bytes) -> Content | None:
-        """The same for a plan. A lock is taken to commit, and its release to be on the way."""
-        version = self.own_version(key)
+    def guess(self, key: bytes, copy: Version | None = None) -> Content | None:
+        """The same for a plan, or from another owner's copy. A lock is taken to commit, and its release to be
+        on the way.
+        """
+        version = copy or self.own_version(key)
         if version is None:
             return self.remote.get(key)
         if version.intent is not None and version.intent.write is not None:

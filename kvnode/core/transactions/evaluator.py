@@ -13,7 +13,7 @@ from operator import attrgetter
 from typing import TypeAlias
 
 from msgspec import Struct
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from kvnode import config
 from kvnode.core.functions import Content
@@ -164,16 +164,18 @@ class Evaluator:
             wall = moment_of(contents.values(), local.cluster_wall) or local.cluster_wall
         steps, count = [], 0
         for _, ask in batch.requests:
-            steps.append([(s.key, s.function, s.args, s.more) for s in ask.steps])
+            steps.append([*map(astuple, ask.steps)])
             count += len(ask.steps)
-        job = ScriptJob(self._rids.next(), steps, {**contents}, wall, local.settings.max_pair_bytes)
+        settings = local.settings
+        job = ScriptJob(self._rids.next(), steps, {**contents}, wall, settings.max_pair_bytes)
         job.seed = batch.seed = batch.seed or job.rid
-        job.page_bytes = local.settings.page_bytes
+        job.page_bytes = settings.page_bytes
         job.may_page = local.protocol >= PAGED_PROTOCOL
         job.may_group = local.protocol >= GROUPS_PROTOCOL
-        job.disk_full = bool(local.store.fullness or local.peers.full)
+        if local.store.fullness or local.peers.full:
+            job.disk_full = True
         job.pages = batch.pages
-        job.bytes_max = ask.bytes_max(local.settings) if len(steps) == 1 else config.GROUP_BYTES_MAX
+        job.bytes_max = ask.bytes_max(settings) if len(steps) == 1 else config.GROUP_BYTES_MAX
         if local.caches.budgets:
             job.caches = tuple(local.caches.budgets)
         if batch.has_scripts:

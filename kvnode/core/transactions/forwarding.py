@@ -260,6 +260,7 @@ class Forwarding:
             deadline=local.now + left,
             has_scripts=any(step.function == SCRIPT for step in request.steps),
             may_forward=False,
+            only_own_keys=False,
             origin=sender,
             receipt=forwarded.receipt,
         )

@@ -31,12 +31,16 @@ class Pending(Struct, eq=False):
     """How long it may take once its batch has begun."""
     deadline: Millis
     """When it is refused, if it still waits."""
+    client: Address | None = None
+    """Who has sent it to this node, unless it was forwarded."""
     has_scripts: bool = False
     must_lock: bool = False
     """Whether nothing but locks may validate it."""
     may_forward: bool = True
     number: int = 0
     """Its place in the order of arrival."""
+    only_own_keys: bool = True
+    """Whether `keys` are just those of the request."""
     requeued: bool = False
     """Whether it was queued again after a conflict with another node. That happens once."""
     gives_up_at: Millis = 0
@@ -46,8 +50,6 @@ class Pending(Struct, eq=False):
     origin: NodeId | None = None
     receipt: ReceiptName | None = None
     """Both are set if another node has forwarded it."""
-    client: Address | None = None
-    """Who has sent it to this node, unless it was forwarded."""
     _weight: int = 0
 
     @property
@@ -55,8 +57,9 @@ class Pending(Struct, eq=False):
         """About how much work it is, in commands."""
         if not self._weight:
             for step in self.request.steps:
-                args = step.args[1:] if step.function == SCRIPT else step.args
-                self._weight += config.SCRIPT_WEIGHT if step.function == SCRIPT else 1
-                self._weight += (len(args) + len(step.more)) // config.WEIGHT_ARGUMENTS
-                self._weight += sum(map(len, args)) // config.WEIGHT_BYTES
+                args, weight = step.args, 1
+                if step.function == SCRIPT:
+                    args, weight = args[1:], config.SCRIPT_WEIGHT
+                weight += (len(args) + len(step.more)) // config.WEIGHT_ARGUMENTS
+                self._weight += weight + sum(map(len, args)) // config.WEIGHT_BYTES
         return self._weight

@@ -6,7 +6,7 @@ counts (`commit.py`).
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence, Set
 
 from msgspec import Struct
 
@@ -17,7 +17,7 @@ from kvnode.core.functions.paged.reader import DAMAGED
 from kvnode.core.functions.stored import content_of, newest_of
 from kvnode.core.state.local import Local
 from kvnode.core.tasks.scheduler import Coroutine, Tasks
-from kvnode.core.transactions.copies import STALE_HEAD
+from kvnode.core.transactions.copies import STALE_HEAD, UNWRITTEN
 from kvnode.core.transactions.evaluator import Batch, Evaluator, MoreKeys, refusal_of
 from kvnode.core.transactions.locking import EXPIRING
 from kvnode.core.transactions.moment import moment_of
@@ -27,7 +27,7 @@ from kvnode.protocol.messages import Failed, Get, Got
 from kvnode.protocol.redis.kinds import PAGE
 from kvnode.protocol.redis.pages import digest_of_page
 from kvnode.protocol.transactions import SCRIPT, transaction_problem
-from kvnode.protocol.types import DEFAULT, STRONG, Millis, Time, WallMillis, decode_record
+from kvnode.protocol.types import DEFAULT, EVENTUAL, STRONG, Millis, Time, WallMillis, decode_record
 
 
 class BatchPlan(Struct, frozen=True, gc=False):
@@ -65,6 +65,8 @@ class BatchPlan(Struct, frozen=True, gc=False):
 class Planner:
     """Evaluates one batch, as often as it takes."""
 
+    failed_keys: Set[bytes] = frozenset()
+
     def __init__(
         self, local: Local, tasks: Tasks, evaluator: Evaluator, members: list[Pending]
     ) -> None:
@@ -72,8 +74,9 @@ class Planner:
         self._tasks = tasks
         self._evaluator = evaluator
         self._members = members
-        self.batch = Batch([], members[0].has_scripts, sliced=True)
-        keys = members[0].request.keys
+        first = members[0]
+        self.batch = Batch([], first.has_scripts, True)
+        keys = first.keys if first.only_own_keys else first.request.keys
         if len(members) > 1:
             keys = list({key: None for each in members for key in each.request.keys})
         self.overwritten: Changes = {}
@@ -83,9 +86,8 @@ class Planner:
             keys = [key for key in keys if key not in self.overwritten]
         self.keys = keys
         """All others that any evaluation has used."""
-        self._always_read = keys if len(keys) == 1 else members[0].request.watched
+        self._always_read = keys if len(keys) == 1 else first.request.watched
         self._fetched: Changes = {}
-        self.failed_keys: set[bytes] = set()
         self.evaluating_since: Millis = 0
         """0 while it waits for no evaluation."""
         self.computed_ms: Millis = 0
@@ -98,9 +100,9 @@ class Planner:
         locked: whether the batch holds them. Then it reads no other key, which could end in a deadlock.
         """
         local, batch = self._local, self.batch
-        batch.requests = [
-            (each.client or each.origin or local.me, each.request) for each in self._members
-        ]
+        batch.requests = requests = []
+        for each in self._members:
+            requests.append((each.client or each.origin or local.me, each.request))
         batch.discarded_runs = 0
         if locked:
             self._keep_pages(known.values())
@@ -109,12 +111,13 @@ class Planner:
         wall: WallMillis | None = None
         while True:
             unknown = self._guess(wanted, known, reads)
-            if (
-                unknown
-                and not locked
-                and (failure := (yield from self._fetch(unknown, reads, timeout)))
-            ):
-                return failure
+            if unknown and not locked:
+                held_first = self._read_by_its_hold(unknown)
+                fetched = [key for key in unknown if key != held_first]
+                if failure := (yield from self._fetch(fetched, reads, timeout)):
+                    return failure
+                if held_first is not None:
+                    return BatchPlan(reads)
             certain = locked and reads.keys() <= known.keys()
             wall = moment_of(reads.values(), wall or local.cluster_wall)
             if wall is None:
@@ -128,6 +131,9 @@ class Planner:
             if len(reads) + written + batch.pages_read > config.LARGE_PLAN_KEYS:
                 yield self._tasks.sleep(0)
             self.computed_ms += local.now - began
+            if type(evaluated) is tuple and written <= 1 and not batch.unused_keys:
+                replies, changes, after = evaluated
+                return BatchPlan(reads, wall, replies, changes, after)
             if evaluated is STALE_HEAD:
                 if not certain:
                     return BatchPlan(reads)
@@ -151,6 +157,17 @@ class Planner:
             if batch.unused_keys:
                 self._leave_out_unused(reads, known if locked else ())
             return BatchPlan(reads, wall, *evaluated) if isinstance(evaluated, tuple) else evaluated
+
+    def _read_by_its_hold(self, unknown: list[bytes]) -> bytes | None:
+        """The key of other nodes that needs no read: the first one, which is held before all others,
+        and gets its new value with the commit. A script or a large collection would keep it locked for long.
+        """
+        if len(self.keys) < 2 or self.batch.has_scripts:
+            return None
+        first = min(*self.keys, *self.overwritten)
+        small = self._local.paged_keys.hinted.isdisjoint(self.keys)
+        few = sum(each.weight for each in self._members) <= config.BUNDLE_WEIGHT_MAX
+        return first if small and few and first in unknown else None
 
     def _leave_out_unused(self, reads: Changes, held: Container[bytes]) -> None:
         """Scripts of queues declare many more keys than a call uses. Nothing rests on those."""
@@ -180,21 +197,26 @@ class Planner:
         self, keys: list[bytes], reads: Changes, timeout: Millis
     ) -> Coroutine[Failed | None]:
         rids, ms = self._tasks.rids, max(1, int(timeout))
-        gets = [Get(rids.next(), key, DEFAULT, STRONG, ms, follow=True) for key in keys]
+        copies, alone = self._evaluator.copies, len(self.keys) == 1
+        # The read of a single key may validate it. Several are validated later, so one copy will do.
+        r, mode = (DEFAULT, STRONG) if alone else (1, EVENTUAL)
+        gets = [Get(rids.next(), key, r, mode, ms, follow=alone) for key in keys]
         failure = None
         for key, answer in zip(keys, (yield gets), strict=True):
-            if isinstance(answer, Got):
+            if isinstance(answer, Got) and alone:
                 reads[key] = self._fetched[key] = content_in_record(answer.record)
-                if len(self.keys) > 1:
-                    self._evaluator.copies.remote.note({key: reads[key]})
+            elif isinstance(answer, Got):
+                version = newest_of(decode_record(answer.record)) if answer.record else UNWRITTEN
+                reads[key] = self._fetched[key] = copies.guess(key, version) or GONE
+                copies.remote.note({key: reads[key]})
             else:
-                self.failed_keys.add(key)
+                self.failed_keys |= {key}
                 failure = Failed(0, 0, answer.error, answer.message, answer.hint)
         return failure
 
     def was_fetched(self, key: bytes, content: Content) -> bool:
         """Whether a strong read for this batch has found this content."""
-        return self._fetched.get(key) is content
+        return len(self.keys) == 1 and self._fetched.get(key) is content
 
     def forget_guesses(self) -> None:
         """What was read of other nodes' keys is out of date."""

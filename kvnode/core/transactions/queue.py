@@ -212,6 +212,7 @@ class CommitQueue:
         self._publisher.settle(commit.planner.batch, committed=False)
         for each in commit.members:
             each.keys = each.keys + used
+            each.only_own_keys = False
         self._set_waiting(sorted(commit.members + self.waiting, key=lambda each: each.number))
         return False
 
@@ -310,7 +311,8 @@ def _join(pending: Pending, batches: list[NextBatch], batch_of: dict[bytes, Next
     for batch in touched:
         weight += batch.weight
         size += len(batch.members)
-        batch_max = min(batch_max, batch.batch_max)
+        if batch.batch_max < batch_max:
+            batch_max = batch.batch_max
         alike = batch.members[0].has_scripts == pending.has_scripts
         if not alike or weight > config.BATCH_WEIGHT_MAX or size > batch_max:
             return False

@@ -16,15 +16,13 @@ class Scripts:
     def __init__(self, local: Local, tasks: Tasks) -> None:
         self._local = local
         self._tasks = tasks
-
-    @property
-    def due(self) -> bool:
-        """Whether there are jobs to take."""
-        return bool(self._tasks.jobs)
+        self.due = tasks.jobs
+        """The jobs that there are to take."""
 
     def take_jobs(self) -> list[ScriptJob]:
         """What the shell is to have evaluated."""
-        jobs, self._tasks.jobs = self._tasks.jobs, []
+        jobs = self.due.copy()
+        self.due.clear()
         return jobs
 
     def on_result(self, result: ScriptResult) -> None:

@@ -49,7 +49,7 @@ from kvnode.fronts.common.lookups import EMPTY, Lookups
 from kvnode.fronts.common.oversized import Oversized
 from kvnode.protocol import messages as m
 from kvnode.protocol.notifications import Disconnected, DoorReply, DoorRequest, Gap, Push
-from kvnode.protocol.redis.databases import STORED, are_usual, key_problem
+from kvnode.protocol.redis.databases import MARK, STORED, are_usual, key_problem
 from kvnode.protocol.redis.kinds import kind_name
 from kvnode.protocol.redis.pages import head_of, without_heads
 from kvnode.protocol.redis.patterns import matches, prefix_of
@@ -383,11 +383,16 @@ class Desk:
 
     def _transact(self, rid: int, together: Together) -> ToNode | Reply:
         """The same for several functions at one moment."""
-        runs, steps, gets = together.runs, [], []
+        runs, steps, gets, checked = together.runs, [], [], False
         timeout = config.FRONT_TIMEOUT_MS + len(runs) * (
             2 + self.largest_pair_bytes() // config.BYTES_PER_MS
         )
-        if len(runs) > 1 and {(run.function, run.args) for run in runs} == {(b"GET", ())}:
+        if len(runs) == 1:
+            (run,) = runs
+            steps = [KeyStep(run.key, run.function, run.args, run.more)]
+            checked = not (run.more or together.watched) and b"" < run.key < MARK
+            checked = checked and len(run.key) <= config.KEY_BYTES_MAX
+        elif {(run.function, run.args) for run in runs} == {(b"GET", ())}:
             gets = [run.key for run in runs]
         else:
             steps = [KeyStep(run.key, run.function, run.args, run.more) for run in runs]
@@ -402,7 +407,7 @@ class Desk:
             together.messages,
             together.grouped,
         )
-        if not (all(keys := ask.keys) and are_usual(keys)):
+        if not (checked or (all(keys := ask.keys) and are_usual(keys))):
             for key in keys:
                 if problem := no_key(key):
                     return problem

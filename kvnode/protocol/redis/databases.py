@@ -90,6 +90,8 @@ def scan_range(db: int, after: bytes, prefix: bytes) -> tuple[bytes, bytes, byte
 
 def are_usual(keys: Sequence[bytes]) -> bool:
     """Whether none of these keys has or needs a header, or is too long."""
+    if len(keys) == 1:
+        return keys[0] < MARK and len(keys[0]) <= config.KEY_BYTES_MAX
     joined = b"".join(keys)
     short = len(joined) <= config.KEY_BYTES_MAX or max(map(len, keys)) <= config.KEY_BYTES_MAX
     return short and (MARK[0] not in joined or max(keys) < MARK)

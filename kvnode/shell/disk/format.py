@@ -36,6 +36,7 @@ from kvnode.core.values.consensus import Register, encode_register
 from kvnode.core.values.hashtree import HASH_BYTES, NOTHING, PAGE_BYTES
 from kvnode.core.values.store import GONE, HOLE, Aside, Hint, HintKey
 from kvnode.core.values.versions import NO_ACTOR, Held, held_of
+from kvnode.protocol.crc import crc32
 from kvnode.protocol.ring import SLOTS
 from kvnode.protocol.types import NodeId, decode_record
 
@@ -342,7 +343,7 @@ def encode_batch(number: int, writes: dict[bytes, Held], aside: Aside | None = N
     if aside is not None:
         flat.append(_encode_aside(aside))
     body = _encoder.encode(flat)
-    return _CRC.pack(zlib.crc32(body, number & 0xFFFFFFFF)) + body
+    return _CRC.pack(crc32(body, number & 0xFFFFFFFF)) + body
 
 
 def _encode_aside(aside: Aside) -> bytes:

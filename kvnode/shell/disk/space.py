@@ -15,6 +15,7 @@ import contextlib
 import os
 import threading
 import time
+from functools import cached_property
 from pathlib import Path
 
 from kvnode import config
@@ -44,7 +45,7 @@ class DiskSpace:
         if self.free < self.headroom // 2:
             self._shrink(0)
 
-    @property
+    @cached_property
     def checkpoint_bytes(self) -> int:
         """How much the log's WAL may hold, so that the reserve can take a checkpoint of it."""
         return min(

@@ -168,7 +168,8 @@ class Worker:
 
         If it failed, `check` or its result's `full` says so before `tell` is called.
         """
-        self.check()
+        if self.failure:  # a dead thread is noticed by whoever waits for it
+            self.check()
         result = StatementResult(self._ended, tell)
         self._conn.reqs.put((sql, args, lambda: result, None))
         return result

@@ -125,10 +125,13 @@ def _shebang(source: bytes) -> tuple[bytes, bool]:
     return end + code, b"no-writes" in flags
 
 
+_UNSCOPED_WRITES = split_mode(WRITES)
+
+
 class Interpreter:
     """One state of Lua, for all scripts of a node."""
 
-    def __init__(self, secret: int | None = None, cpu_ns: Callable[[], int] = lambda: 0) -> None:
+    def __init__(self, secret: int | None = None, cpu_ns: Callable[[], int] = int) -> None:
         """secret: what the random numbers of scripts follow from. Only the simulator chooses it.
         cpu_ns: the clock by which transactions are metered.
         """
@@ -231,6 +234,8 @@ class Interpreter:
                     return paging.abort(Refused(BUSY)), {}
                 if number in job.failed:
                     return paging.abort(Refused(refused_read(job.failed[number]))), {}
+                if changed:
+                    held = held | changed
                 if step[1] == SCRIPT:
                     reply, changes = self._script(step, held, job, number)
                 else:
@@ -240,7 +245,6 @@ class Interpreter:
                         changes, changed
                     )  # a script has its own limit of memory
                 paging.replies.add(reply)
-                held = held | changes
                 changed |= changes
         except Refused as refused:
             return paging.abort(refused), {}
@@ -252,8 +256,8 @@ class Interpreter:
         key, _, args, _ = step
         if len(args) < 3 or not (args[2].isdigit() and len(args[2]) < 10):
             return SYNTAX, {}
-        source, mode, names = args[0], args[1], args[3 : 3 + int(args[2])]
-        mode, channel_prefixes = split_mode(mode)
+        source, mode, words = args[0], args[1], args[3:]
+        mode, channel_prefixes = _UNSCOPED_WRITES if mode == WRITES else split_mode(mode)
         db = 0 if key < MARK else split_key(key)[0]
         if not key:
             mode, _, named = mode.partition(b" ")
@@ -273,7 +277,7 @@ class Interpreter:
             if mode == COMPILES:
                 return sha_of(source), {}
             own.read_only = no_writes or mode != WRITES
-            returned, value, line = self._run_with(function, len(names), args[3:])
+            returned, value, line = self._run_with(function, len(words[: int(args[2])]), words)
             if not returned and value.startswith(NO_MEMORY):
                 return OVER_MEMORY, {}
             reply = (

@@ -566,6 +566,7 @@ class Layers:
         if all(olds):
             return olds
         replaced, fresh = memtable.replaced_registers, memtable.register_order.fresh
+        placed = memtable.leaves
         for place, old in enumerate(olds):
             if old is not None:
                 continue
@@ -583,7 +584,10 @@ class Layers:
                 self._registers_kept = True
                 self.key_filter.add(REGISTERS, key, leaf)
             olds[place] = old
-            memtable.place(key, leaf)
+            if leaf in placed:
+                memtable.place(key, leaf)
+            else:
+                placed[leaf] = key
             memtable.bytes += len(key) + len(old) + config.ENTRY_OVERHEAD_BYTES
             fresh.append(key)
         memtable.register_order.seal()

@@ -285,7 +285,11 @@ class Paging:
         """The result of the job, with heads and pages in place of its large collections."""
         result = ScriptResult(self._job.rid, replies, changes, self.oversized)
         result.exceeded = self._exceeded
-        result.flows = self._flows(changes)
+        contents = self._job.contents
+        for key, after in changes.items():
+            if after.kind or self.pushes or contents.get(key, GONE).kind:
+                result.flows = self._flows(changes)
+                break
         if not self._used:
             return result
         result.changes = {}
