@@ -1,4 +1,7 @@
-"""The CRC-32 of zlib, for data that may be long."""
+"""The CRC-32 of zlib, for data that may be long.
+
+Promises: zlib can check what this has computed. Never: keeps a state between calls.
+"""
 
 from __future__ import annotations
 

@@ -144,8 +144,6 @@ def only_reads(transaction: Transact) -> bool:
 
 def transaction_problem(keys: list[bytes], steps: int) -> str:
     """Why a transaction is too large, as a sentence; empty if it is not."""
-    if len(keys) == steps == 1:
-        return ""
     for what, count, most in (
         ("keys", len(keys), config.TRANSACTION_KEYS_MAX),
         ("bytes of keys", sum(map(len, keys)), config.TRANSACTION_KEY_BYTES_MAX),

@@ -189,7 +189,8 @@ class Activity:
         if pages:
             share_us = pages * config.PAGE_WORK_US // len(requests)
             lua_us = [*map(share_us.__add__, lua_us)] if lua_us else [share_us] * len(requests)
-        for (client, request), work_us in zip(requests, lua_us, strict=False):
+        for place, work_us in enumerate(lua_us):
+            client, request = requests[place]
             if type(client) is str or work_us >= config.METERED_WORK_US:
                 self.add_work(client, request, work_us)
             # The last case of `add_work`, without a call: each script comes through here.

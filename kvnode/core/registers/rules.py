@@ -50,7 +50,7 @@ _MAJORITIES = DEFAULT, MAJORITY
 
 def strong_problem(ask: Get | Put, limit: int) -> str:
     """What is wrong with a request in mode `strong`; empty if it can be served."""
-    if (ask.w if type(ask) is Put else ask.r) not in _MAJORITIES:
+    if (ask.w if isinstance(ask, Put) else ask.r) not in _MAJORITIES:
         return "mode strong always asks a majority of the owners: leave r and w out"
     if type(ask) is not Put:
         return ""

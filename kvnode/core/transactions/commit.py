@@ -140,7 +140,6 @@ class BatchCommit:
                 left = yield from self._in_one_round(result)
                 return None if left is None else (yield from self._with_locks(left))
             result = result.replies
-        assert not isinstance(result, BatchPlan)
         return host.finish(self, result)
 
     # ---- without locks ---------------------------------------------------------------------

@@ -104,7 +104,7 @@ class Transactions:
         """Begin a transaction, or refuse it before it leaves a trace."""
         local, keys, steps = self._local, ask.keys, len(ask.steps or ask.gets)
         functions = set(map(_function_of, ask.steps))
-        if problem := transaction_problem(keys, steps):
+        if not steps == len(keys) == 1 and (problem := transaction_problem(keys, steps)):
             refusal = Error.INVALID, problem
         elif not functions.isdisjoint(_ON_STORED) and client != local.me and _uses_stored(ask):
             refusal = Error.INVALID, "no client reads or writes a head or a page"

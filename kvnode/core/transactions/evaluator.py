@@ -180,7 +180,7 @@ class Evaluator:
             job.caches = tuple(local.caches.budgets)
         if batch.has_scripts:
             versions = map(_version_of, contents.values())
-            job.micros = self._clock.reserve(count, wall, versions, again=batch.micros)
+            job.micros = self._clock.reserve(count, wall, versions, batch.micros)
             batch.micros = 0
         return job
 

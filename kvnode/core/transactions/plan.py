@@ -7,6 +7,7 @@ counts (`commit.py`).
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Mapping, Sequence, Set
+from typing import final
 
 from msgspec import Struct
 
@@ -30,6 +31,7 @@ from kvnode.protocol.transactions import SCRIPT, transaction_problem
 from kvnode.protocol.types import DEFAULT, EVENTUAL, STRONG, Millis, Time, WallMillis, decode_record
 
 
+@final
 class BatchPlan(Struct, frozen=True, gc=False):
     """The result of one evaluation."""
 

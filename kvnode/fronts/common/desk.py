@@ -384,9 +384,9 @@ class Desk:
     def _transact(self, rid: int, together: Together) -> ToNode | Reply:
         """The same for several functions at one moment."""
         runs, steps, gets, checked = together.runs, [], [], False
-        timeout = config.FRONT_TIMEOUT_MS + len(runs) * (
-            2 + self.largest_pair_bytes() // config.BYTES_PER_MS
-        )
+        timeout = config.FRONT_TIMEOUT_MS
+        if len(runs) > 1:
+            timeout += len(runs) * (2 + self.largest_pair_bytes() // config.BYTES_PER_MS)
         if len(runs) == 1:
             (run,) = runs
             steps = [KeyStep(run.key, run.function, run.args, run.more)]
