@@ -153,5 +153,6 @@ def test_a_scan_for_keys_has_no_values() -> None:
     ask(world, "n1", "XADD s 1-1 f v", "SET t text", "SET u text", "DEL u")
     for via in world.nodes:
         page = world.ask(via, m.Scan(1, b"", b"", 9, DEFAULT, 0, keys_only=True))
+        assert isinstance(page, m.Scanned), page
         values = {row.key: decode_record(row.record)[0].value for row in page.rows}
         assert values == {b"k": b"", b"s": b"", b"t": b"", b"u": None}
