@@ -95,7 +95,7 @@ def test_every_rule_stands_under_one_symptom() -> None:
     source = "".join(path.read_text() for path in ROOT.glob("kvctl/facts/*.py"))
     rules = {*HELP, *re.findall(r"\bFinding\(\s*\"([^\"]+)\"", source)}
     assert [name for name, _ in symptoms("check")] == sorted(rules)
-    assert [name for name, _ in symptoms("diagnose")] == sorted(rule.name for rule in RULES)
+    assert [name for name, _ in symptoms("diagnose")] == sorted({rule.name for rule in RULES})
 
 
 def test_every_alert_links_to_its_one_symptom() -> None:
