@@ -264,7 +264,7 @@ def split_page_key(key: bytes) -> tuple[bytes, int]:
 
 def receipt_key(slot: int, number: int) -> bytes:
     """The stored key for replies of forwarded transactions. It is hidden as a page is, and expires."""
-    return page_key(b"{%b}" % _tags()[2 * slot : 2 * slot + 2] + RECEIPTS, number)
+    return page_key(_tag_of(slot) + RECEIPTS, number)
 
 
 def is_receipt(key: bytes) -> bool:
@@ -280,17 +280,17 @@ def new_id(key: bytes, nonce: bytes) -> bytes:
 
 def slot_tag(key: bytes) -> bytes:
     """Four bytes that give any key which begins with them the slot of this one."""
-    at = 2 * hash_slot(key)
-    return b"{%b}" % _tags()[at : at + 2]
+    return _tag_of(hash_slot(key))
+
+
+_TAG_BYTES = [bytes([number]) for number in range(256) if number != ord("}")]
+_SECOND_BYTES = {crc_hqx(byte, 0) % SLOTS: byte for byte in _TAG_BYTES}
 
 
 @cache
-def _tags() -> bytes:
-    """Two bytes for each slot, which hash to it."""
-    tags = bytearray(2 * SLOTS)
-    for number in range(1 << 16):
-        tag = number.to_bytes(2)
-        if b"}" not in tag:
-            at = 2 * (crc_hqx(tag, 0) % SLOTS)
-            tags[at : at + 2] = tag
-    return bytes(tags)
+def _tag_of(slot: int) -> bytes:
+    """The highest two bytes that hash to a slot. The CRC is linear, so the first byte determines the second."""
+    for first in reversed(_TAG_BYTES):
+        if second := _SECOND_BYTES.get(slot ^ crc_hqx(first + b"\0", 0) % SLOTS):
+            return b"{%b%b}" % (first, second)
+    raise ValueError(f"{slot} is no slot")
