@@ -37,7 +37,7 @@ from kvnode.core.transactions.locking import (
 )
 from kvnode.core.transactions.oneround import Stages, decide
 from kvnode.core.transactions.pending import HANDED_BACK, Pending
-from kvnode.core.transactions.plan import BatchPlan, Planner, content_in_record
+from kvnode.core.transactions.plan import BatchPlan, Planner, content_in_record, has_head
 from kvnode.core.transactions.receipts import is_used, receipt_with
 from kvnode.core.transactions.sizes import windows
 from kvnode.protocol.messages import Error, Failed, Put, Written
@@ -371,6 +371,8 @@ class BatchCommit:
             if handed_back or not (
                 plan.replies and plan.holds_with(attempt.contents, versions=versions)
             ):
+                if not plan.replies and has_head(attempt.contents):  # its work is not known yet
+                    self._host.tasks.start(attempt.keep_alive(self._host.tasks))
                 renewed = yield from self.planner.plan(
                     attempt.contents, self.allowed_ms, locked=True
                 )

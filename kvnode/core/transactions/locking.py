@@ -173,9 +173,13 @@ class Attempt:
         self._committed: bool | None = False
         """None if nobody knows."""
         self.under_way = True
+        self._kept_alive = False
 
     def keep_alive(self, tasks: Tasks) -> Coroutine[None]:
         """Renew the first key's intent while this attempt is under way."""
+        if self._kept_alive:
+            return
+        self._kept_alive = True
         while self._local.protocol >= RENEWING_PROTOCOL:
             yield tasks.sleep(config.INTENT_RENEW_MS)
             if not self.under_way:

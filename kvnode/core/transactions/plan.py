@@ -25,7 +25,7 @@ from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.pending import Pending
 from kvnode.core.transactions.sizes import values_problem
 from kvnode.protocol.messages import Failed, Get, Got
-from kvnode.protocol.redis.kinds import PAGE
+from kvnode.protocol.redis.kinds import HEAD_KINDS, PAGE
 from kvnode.protocol.redis.pages import digest_of_page
 from kvnode.protocol.transactions import SCRIPT, transaction_problem
 from kvnode.protocol.types import DEFAULT, EVENTUAL, STRONG, Millis, Time, WallMillis, decode_record
@@ -119,7 +119,10 @@ class Planner:
                 if failure := (yield from self._fetch(fetched, reads, timeout)):
                     return failure
                 if held_first is not None:
-                    return BatchPlan(reads)
+                    if not has_head(reads):
+                        return BatchPlan(reads)
+                    if failure := (yield from self._fetch([held_first], reads, timeout)):
+                        return failure
             certain = locked and reads.keys() <= known.keys()
             wall = moment_of(reads.values(), wall or local.cluster_wall)
             if wall is None:
@@ -201,8 +204,10 @@ class Planner:
         rids, ms = self._tasks.rids, max(1, int(timeout))
         copies, alone = self._evaluator.copies, len(self.keys) == 1
         # The read of a single key may validate it. Several are validated later, so one copy will do.
-        r, mode = (DEFAULT, STRONG) if alone else (1, EVENTUAL)
-        gets = [Get(rids.next(), key, r, mode, ms, follow=alone) for key in keys]
+        # But no key should be locked for one that lacks a majority.
+        strong = alone or any(map(self._local.peers.lags, self._local.routes.members))
+        r, mode = (DEFAULT, STRONG) if strong else (1, EVENTUAL)
+        gets = [Get(rids.next(), key, r, mode, ms, follow=strong) for key in keys]
         failure = None
         for key, answer in zip(keys, (yield gets), strict=True):
             if isinstance(answer, Got) and alone:
@@ -230,6 +235,11 @@ class Planner:
         for content in contents:
             if content.kind == PAGE and content.value:
                 self.batch.pages[digest_of_page(content.value)] = content.value
+
+
+def has_head(contents: Mapping[bytes, Content]) -> bool:
+    """Whether any of these is a large collection."""
+    return any(content.kind in HEAD_KINDS for content in contents.values())
 
 
 def _too_many(keys: list[bytes]) -> Problem | None:
