@@ -28,6 +28,7 @@ from tools.live.aws import client_environment
 from tools.soak.load import running_load
 
 JOB_PAUSE_MS = 200
+JOBS_A_MINUTE_MIN = 60
 
 
 @contextmanager
@@ -47,10 +48,12 @@ def running_queues(urls: Sequence[str]) -> Iterator[dict[str, Application]]:
 
 
 def count_jobs(queues: dict[str, Application], done: dict[str, int]) -> None:
-    """Print how many jobs each queue has run, which must be more than the last time."""
+    """Print how many jobs each queue has run, which must be clearly more than the last time."""
     for name, application in queues.items():
         count = len(application.done)
-        assert count > done.get(name, 0), f"{name} has stalled: {application.output}"
+        assert count >= done.get(name, 0) + JOBS_A_MINUTE_MIN, (
+            f"{name} has stalled: {application.output}"
+        )
         done[name] = count
         print(f"  {name} has run {count:,} jobs", flush=True)
 
