@@ -109,7 +109,10 @@ def main() -> None:
         values = [each[quantity] for each in samples.values()]
         cells = [spread(each, int(CPU in quantity)) if any(each) else "" for each in values]
         rows.append([quantity, *cells, *([spread(ratios(ours, values[-1]), 2)] if other else [])])
-    publish("celery", METHOD, table(head, rows), samples=samples)
+    if other:
+        print(table(head, rows))
+    published = table(head[:3], [row[:3] for row in rows])  # without the other checkout
+    publish("celery", METHOD, published, samples=samples)
 
 
 if __name__ == "__main__":

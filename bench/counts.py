@@ -145,15 +145,10 @@ def regressions(counts: Counts, latest: Counts, columns: dict[str, float]) -> li
     ]
 
 
-def shown(counts: Counts, records: dict[str, Counts], columns: dict[str, float]) -> str:
-    """The table of a run. Its first column is compared with the first record."""
-    version, baseline = next(iter(records.items()), ("the record", {}))
-    rows = []
-    for row, (first, *others) in counts.items():
-        ratio = f"{first / baseline[row][0]:.2f}" if row in baseline else ""
-        rows.append([row, f"{first:.0f}", ratio, *map(str, others)])
-    compared, *more = columns
-    return table(("request", compared, f"to {version}", *more), rows)
+def shown(counts: Counts, columns: dict[str, float]) -> str:
+    """The table of a run."""
+    rows = [[row, f"{first:.0f}", *map(str, others)] for row, (first, *others) in counts.items()]
+    return table(("request", *columns), rows)
 
 
 def main() -> None:
@@ -176,7 +171,7 @@ def main() -> None:
         (counts, book.setdefault(interpreter(), {}).setdefault(name, {}), COLUMNS),
         (series, book.setdefault("in series", {}), IN_SERIES),
     ):
-        tables.append(shown(results, records, columns))
+        tables.append(shown(results, columns))
         if options.record:
             records.setdefault(options.record, {}).update(results)
         elif records:

@@ -13,7 +13,7 @@ class Entry(NamedTuple):
     program: str
     """The module to run, and its first arguments. It saves its result with `page.publish`."""
     topic: str
-    """The generated block of docs/performance.md that shows it. Empty if it only prints."""
+    """The generated block of `page.PAGES` that shows it. Empty if it only prints."""
     title: str
     default: bool = False
     """Whether `python -m bench` runs it."""
@@ -29,9 +29,6 @@ ENTRIES = {
     "pipelines": Entry("bench.pipelines", "requests", "Command order in a pipeline, and a hot counter"),
     "dynamodb": Entry(f"bench.dynamodb {EMULATORS}", "requests", "The DynamoDB API", make="bench-dynamodb"),
     "celery": Entry("bench.celery_jobs", "requests", "Celery and BullMQ", make="bench-celery"),
-    "applications": Entry("bench.applications", "requests", "Queues, scripts and transactions",
-                          make="bench-applications FOR=CHECKOUT"),
-    "trips": Entry("bench.trips", "requests", "Round trips of transactions"),
     "steady": Entry("bench.steady", "requests", "Latency under a steady load"),
     "overhead": Entry("bench.overhead", "requests", "Cost of encryption and metrics"),
 
@@ -43,7 +40,6 @@ ENTRIES = {
 
     "faults": Entry("bench.faults.real", "faults", "Beside a faulty node, compared with etcd"),
     "faults-virtual": Entry("bench.faults.virtual", "faults", "Each kind of client, on a virtual clock"),
-    "hedges": Entry("bench.faults.hedges", "faults", "Hedges on a healthy cluster"),
 
     "joins": Entry("bench.joins", "operations", "A join beside a client", default=True),
     "starts": Entry("bench.starts", "operations", "Start after a kill"),
@@ -51,7 +47,6 @@ ENTRIES = {
     "moving": Entry("bench.moving", "operations", "An import from Redis"),
     "large": Entry("bench.large.moves", "operations", "Restore, refill and join with 2.5 GB per node"),
     "estimates": Entry("bench.large.estimates", "operations", "Estimated and measured duration of moves"),
-    "diagnose": Entry("bench.diagnose", "operations", "A diagnosis of a whole day"),
     "repair": Entry("bench.scale repair", "operations", "Cost of a repair", make="bench-scale FOR=repair"),
 
     "beyond-memory": Entry("bench.large.longrun", "storage", "Beyond memory"),
@@ -61,6 +56,12 @@ ENTRIES = {
     "growth": Entry("bench.growth", "storage", "Write cost by table size"),
 
     "fixture": Entry(f"bench.fixture {EMULATORS}", "tests", "As a test fixture", make="bench-fixture"),
+
+    "applications": Entry("bench.applications", "mechanisms", "Queues, scripts and transactions",
+                          make="bench-applications FOR=CHECKOUT"),
+    "trips": Entry("bench.trips", "mechanisms", "Round trips of transactions"),
+    "hedges": Entry("bench.faults.hedges", "mechanisms", "Hedges on a healthy cluster"),
+    "diagnose": Entry("bench.diagnose", "mechanisms", "A diagnosis of a whole day"),
 
     "counts": Entry("bench.counts", "cpu", "Instructions"),
     "collections": Entry("bench.large_collections", "cpu", "Large collections"),

@@ -11,6 +11,8 @@ from bench.results import Samples, ratios
 OURS = "kvnode strong"
 OPERATIONS = {"put": "writes", "get": "reads"}
 CONNECTIONS = (256, 8, 1)
+NOTICEABLE = 1.1
+"""A smaller factor between two systems is noise."""
 BLUE, GREY = "#5fb0f5", "#9aa5b1"
 PANEL_WIDTH, LABEL_WIDTH, BAR_WIDTH, LINE = 380, 120, 190, 18
 
@@ -48,15 +50,16 @@ def losses(samples: Samples) -> str:
         for op, connections in product(OPERATIONS, CONNECTIONS):
             rate = quantity(op, connections)
             factor = median(ratios(theirs[rate], samples[OURS][rate]))
-            if factor > 1:
+            if factor >= NOTICEABLE:
                 name = workload(op, connections).replace(",", " with")
-                faster.append(f"{name} ({factor:.{2 if factor < 2 else 1}f}×)")
+                faster.append(f"{name} ({factor:.1f}×)")
         if faster:
             lines.append(f"- **{system} is faster** than mode `strong` at {', '.join(faster)}.")
     if lines:
         lines.insert(
             0,
-            "Each factor is the median over paired rounds, not the quotient of the figures above.\n",
+            "Each factor is the median over paired rounds, not the quotient of the figures above.\n"
+            f"Factors below {NOTICEABLE} are left out as noise.\n",
         )
     return "\n".join(lines)
 

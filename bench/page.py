@@ -1,4 +1,4 @@
-"""Generates the figures of docs/performance.md and README.md from the saved results.
+"""Generates the figures of the manual and the README from the saved results.
 
 Only the text between `<!-- generated: NAME -->` and `<!-- end -->` is replaced.
 """
@@ -16,7 +16,7 @@ from bench.entries import ENTRIES, command
 from bench.results import ROOT, Result, Samples
 from kvnode import __version__
 
-PAGES = ("docs/performance.md", "README.md")
+PAGES = ("docs/performance.md", "README.md", "docs/internals/benchmarks.md")
 PLOT = "bench/results.svg"
 BLOCK = re.compile(r"(<!-- generated: (\w+) -->\n).*?(<!-- end -->)", re.DOTALL)
 NO_SAVE = "BENCH_NO_SAVE"

@@ -18,7 +18,7 @@ from bench.results import ROOT
 @pytest.fixture
 def checkout(tmp_path, monkeypatch):
     """A copy of the pages, with no results."""
-    for folder in ("docs", "bench"):
+    for folder in ("docs", "docs/internals", "bench"):
         (tmp_path / folder).mkdir()
     for path in page.PAGES:
         shutil.copy(ROOT / path, tmp_path / path)
@@ -39,7 +39,8 @@ def test_the_pages_match_the_results():
 
 
 def test_every_entry_has_a_program_and_a_place_on_the_page():
-    blocks = {found[2] for found in page.BLOCK.finditer((ROOT / page.PAGES[0]).read_text())}
+    text = "".join((ROOT / path).read_text() for path in page.PAGES)
+    blocks = {found[2] for found in page.BLOCK.finditer(text)}
     for name, entry in ENTRIES.items():
         assert find_spec(entry.program.split()[0]), name
         assert not entry.topic or entry.topic in blocks, name
@@ -58,8 +59,9 @@ def test_an_entry_without_a_result_shows_only_its_command(checkout):
     files = page.generate(checkout)
     assert page.PLOT not in files
     assert "`python -m bench engines`" in files[page.PAGES[0]]
+    for path in page.PAGES[:2]:
+        assert "`python -m bench peers`" in files[path]
     for text in files.values():
-        assert "`python -m bench peers`" in text
         assert "Measured by" not in text
 
 
@@ -68,13 +70,17 @@ def test_a_result_reaches_both_pages_and_names_where_we_lose(checkout):
     samples = {headline.OURS: constant([1000, 2000, 9000]), "etcd": etcd}
     page.publish("peers", "The method.", "The table.", samples=samples)
     page.publish("engines", "Another method.", r"C:\1")
-    performance, readme = ((checkout / path).read_text() for path in page.PAGES)
+    performance, readme, _ = ((checkout / path).read_text() for path in page.PAGES)
     for text in (performance, readme):
         assert "| writes/s, 256 connections | 2,000 | 500 |" in text
     assert "faster** than mode `strong` at writes with 1 connection (3.0×).\n" in performance
     assert "Another method.\n\nC:\\1\n\nMeasured by" in performance
     assert "6,000" in ElementTree.parse(checkout / page.PLOT).getroot().itertext()
     assert results.load(checkout)["peers"].samples == samples
+
+
+def test_a_difference_within_the_noise_is_not_named():
+    assert not headline.losses({headline.OURS: constant([1000]), "etcd": constant([1010])})
 
 
 def test_no_save_only_prints(checkout, monkeypatch, capsys):
