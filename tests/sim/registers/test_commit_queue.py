@@ -374,3 +374,18 @@ def test_the_work_of_a_leader_is_charged_where_the_client_asked(monkeypatch):
     workers.finish()
     assert any(record.work_us > 10**6 for record in records)
     assert not leader.forwarded_work
+
+
+@pytest.mark.parametrize("large", ["a", "z"])
+def test_a_node_that_owns_no_key_meets_a_large_collection(large):
+    """The first key is read by its hold, and the other from one owner."""
+    world = started(nodes=5)
+    small = {"a": "z", "z": "a"}[large]
+    routes = world.node("n1").local.routes
+    owners = routes.owners[routes.partition(large.encode())]
+    members = " ".join(f"member:{n}" for n in range(3_000))
+    assert ask(world, owners[0], f"SADD {large} {members}") == 3_000
+    for moved, stranger in enumerate(sorted(set(world.names) - set(owners)), 1):
+        assert ask(world, stranger, f"SMOVE {large} {small} member:{moved}") == 1
+        assert ask(world, owners[1], f"SCARD {large}") == 3_000 - moved
+        assert ask(world, owners[1], f"SCARD {small}") == moved
