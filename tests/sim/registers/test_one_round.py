@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from kvctl.backup.entries import EntryMerger
-from kvnode.core.values.consensus import LOCKED
+from kvnode.core.values.consensus import ACCEPTED, LOCKED, unpack_ballot
 from kvnode.protocol import messages as m
 from kvnode.protocol.backup.snapshots import OpenSnapshot, ReadSnapshot, ReleaseSnapshot
 from kvnode.protocol.transactions import ENDINGS, HOLD
@@ -131,6 +131,17 @@ def test_after_the_answer_every_majority_finds_the_commit(story, late):
     for majority in combinations(story.world.names, 2):
         assert story.backed_up(*majority) == [2, 2]
     assert story.values() == [2, 2]
+
+
+def test_no_lower_round_passes_the_coordinator_while_its_proposal_is_delayed(story):
+    story.holds = lambda to, each: type(each) is m.StageRegisters
+    Client(story.world, "n1").send(*BOTH)
+    story.world.run_until(lambda: story.held)
+    local, proposal = story.world.node("n1").local, story.held[0][2]
+    staged = unpack_ballot(proposal.registers[0][ACCEPTED])
+    kept = local.outbox.registers_of(proposal.keys)
+    promised = local.promises.of(proposal.keys, kept, local.routes)
+    assert [unpack_ballot(each).time for each in promised] == [staged.time] * 2
 
 
 def test_a_slow_disk_of_the_coordinator_is_passed_by(story):
