@@ -1,7 +1,7 @@
 """The shape of the source, kept by test: how long things get, and what never appears. `test_layers.py` has
 who may import whom.
 
-Each rule is a sentence of docs/contributing.md. One test checks one rule on all files and reports every
+Each rule is a sentence of docs/internals/contributing.md. One test checks one rule on all files and reports every
 offence. A rule that is broken today has a list of the places, and the test fails when the list
 names too many of them: it only shrinks.
 """

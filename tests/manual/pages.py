@@ -17,7 +17,6 @@ from typing import Any, NamedTuple
 from kvctl.cli.line.tree import tree_of
 from tests.harness.source import ROOT
 
-FOR_DEVELOPERS = ("docs/contributing.md",)
 ON_HOSTS = (
     "docs/rotation.md",
     "docs/monitoring.md",
@@ -77,7 +76,7 @@ def pages(pattern: str) -> list[str]:
 def user_pages() -> list[str]:
     """The pages whose examples run on this machine."""
     found = ["README.md", *pages("docs/*.md"), "docs/internals/labs.md"]
-    return [page for page in found if page not in (*FOR_DEVELOPERS, *ON_HOSTS)]
+    return [page for page in found if page not in ON_HOSTS]
 
 
 def examples(page: str) -> Iterator[Example]:

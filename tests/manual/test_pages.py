@@ -20,7 +20,6 @@ from kvnode.shell.flags import FLAGS, option
 from kvnode.shell.monitoring.metrics import METRICS
 from tests.harness.source import ROOT
 from tests.manual.pages import (
-    FOR_DEVELOPERS,
     TUTORIAL,
     Example,
     commands,
@@ -116,7 +115,7 @@ def test_every_metric_is_told() -> None:
 
 def test_only_the_upgrade_page_names_releases() -> None:
     """A measurement names the version that it was taken on, and an image its tag."""
-    exempt = ("docs/upgrade.md", "docs/performance.md", *FOR_DEVELOPERS)
+    exempt = ("docs/upgrade.md", "docs/performance.md")
     release = re.compile(r"(?<![\d.:])0\.\d+\.\d+(?!\.?\d)")
     named = [page for page in pages("docs/*.md") if release.search(read(page))]
     assert [page for page in named if page not in exempt] == []
