@@ -44,15 +44,16 @@ class Row(NamedTuple):
     tagged: bool = False
 
 
+# The heavy rows come last: the nodes go on reaping what those have deleted.
 ROWS = (
     Row("a job with two `MULTI`s", jobs.TwoMultis, 3, 1),
-    Row("a job with two `MULTI`s", jobs.TwoMultis, 3, 12),
     Row("a scripted queue", jobs.ScriptedQueue, 3, 1),
-    Row("a scripted queue", jobs.ScriptedQueue, 3, 64),
     Row("a large sorted set", jobs.Leaderboard, 3, 1),
     Row("bulk writes", jobs.BulkWrites, 3, 1),
+    Row("a job with two `MULTI`s", jobs.TwoMultis, 3, 12),
     Row("`MULTI`s that share keys", jobs.SharedMultis, 3, 12),
     Row("plain commands", jobs.PlainCommands, 3, 12),
+    Row("a scripted queue", jobs.ScriptedQueue, 3, 64),
     Row("a job with two `MULTI`s", jobs.TwoMultis, 5, 1),
     Row("a scripted queue", jobs.ScriptedQueue, 5, 1),
     Row("a scripted queue", jobs.ScriptedQueue, 5, 10),

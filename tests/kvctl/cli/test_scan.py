@@ -6,6 +6,9 @@ from kvctl.testing import cluster
 def test_a_thorough_scan_lists_a_write_that_only_a_slow_node_has(kvctl):
     with cluster() as running:
         running.delay("n3", 2.0)
-        running.client(timeout=30).put("recent", b"x", w=1, via="n3")
+        client = running.client(timeout=30)
+        # The delay begins with a silence, in which n3 counts as down. This put outlasts it.
+        client.put("earlier", b"x", w=3, via="n3")
+        client.put("recent", b"x", w=1, via="n3")
         options = "--connect", running.endpoints, "--timeout", "30s", "-o", "json"
-        assert kvctl("scan", "--thorough", "--count", *options).json["count"] == 1
+        assert kvctl("scan", "recent", "--thorough", "--count", *options).json["count"] == 1
