@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
+from operator import attrgetter
 from typing import Any
 
 import msgspec
@@ -69,6 +70,9 @@ HEARD_ASIDE = (m.Beat, m.Gossip, m.AskDisk, m.DiskRemembered, m.AskRing, m.RingT
 def raise_bug(_: Address, __: m.Message, bug: Exception) -> None:
     """Where nobody reports bugs they end what runs the node: a test, a simulated world."""
     raise bug
+
+
+_detail_of = attrgetter("detail")
 
 
 class Node:
@@ -362,11 +366,15 @@ class Node:
         if peer is None:
             if sender[: len(DOOR_PREFIX)] != DOOR_PREFIX:
                 counts = local.requests.native
-                for message in messages:
-                    kind = type(message)
-                    counts[kind] += 1
-                    if kind is m.Get and message.detail:
-                        self._whole_values.note_detail(sender, message)
+                gets = len(messages) > 1 and set(map(type, messages)) == {m.Get}
+                if gets and not any(map(_detail_of, messages)):
+                    counts[m.Get] += len(messages)
+                else:
+                    for message in messages:
+                        kind = type(message)
+                        counts[kind] += 1
+                        if kind is m.Get and message.detail:
+                            self._whole_values.note_detail(sender, message)
             local.activity.arrived(sender, messages)
             messages = self._reception.take_list(sender, messages)
         for message in messages:

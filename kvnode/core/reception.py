@@ -180,11 +180,13 @@ class Reception:
         with a receipt, so that no death of another node leaves the client in doubt.
         """
         local, transactions = self._local, self.transactions
-        contended = self._remote.quick_owners(put.key) or put.key in self._contended
-        queues = (
-            contended and local.protocol >= FORWARDING_PROTOCOL and not local.caches.has(put.key)
-        )
-        if queues and type(put) is Put and transactions.may_join(sender, put):
+        queues = local.protocol >= FORWARDING_PROTOCOL and not local.caches.has(put.key)
+        if (
+            queues
+            and type(put) is Put
+            and transactions.may_join(sender, put)
+            and (put.key in self._contended or self._remote.needs_receipt(put))
+        ):
             local.contention.mark(put.key, local.now)
             if transactions.joins(sender, put, self._put_alone):
                 return

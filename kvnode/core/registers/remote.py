@@ -6,6 +6,7 @@ on. See docs/internals/hedging.md "Proposers that are no owners".
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection
 
 from msgspec.structs import replace
@@ -31,6 +32,8 @@ class RemoteWrites:
         self._contended: dict[bytes, tuple[Millis, set[NodeId]]] = {}
         """Key that others write, too -> until when its writes are forwarded, and the owners that were quick
         to answer. Invariant: the earliest stands first."""
+        self._sets: Counter[bytes] = Counter()
+        """How many `SET`s of each such key were sent on."""
 
     def proposes(self, put: Put, partition: int) -> bool:
         """Whether this node proposes a write itself, although it is no owner."""
@@ -78,6 +81,18 @@ class RemoteWrites:
         """The owners to which the writes of a key are best forwarded, if any are known."""
         return self._contended[key][1] if key in self._contended else ()
 
+    def needs_receipt(self, put: Put) -> bool:
+        """Whether a write that is sent on is worth the cost of the commit queue. A client can repeat an
+        unconditional `SET`, so for that the key must be hot: two writers also meet by chance.
+        """
+        if not self.quick_owners(put.key):
+            return False
+        expires = len(put.args) == 3 and put.args[1].upper() in (b"EX", b"PX", b"EXAT", b"PXAT")
+        if put.function != b"SET" or not (len(put.args) == 1 or expires):
+            return True
+        self._sets[put.key] += 1
+        return self._sets[put.key] > config.FORWARDED_SETS_MAX
+
     def hand_over(self, one: Round) -> None:
         """Forward the writes of a round."""
         local = self._local
@@ -93,7 +108,8 @@ class RemoteWrites:
     def on_tick(self, now: Millis) -> None:
         """Propose the keys again that were contended a while ago."""
         while self._contended and next(iter(self._contended.values()))[0] <= now:
-            del self._contended[next(iter(self._contended))]
+            key = next(iter(self._contended))
+            del self._contended[key], self._sets[key]
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
