@@ -302,7 +302,7 @@ def test_a_short_incident_is_found_behind_its_summary():
 
 
 def test_the_manual_lists_the_rules_in_their_order():
-    page = (ROOT / "docs/troubleshooting.md").read_text()
+    page = (ROOT / "docs/internals/diagnosis.md").read_text()
     order = page.partition("The rules rank in this order:")[2].partition("\n\n")[0]
     names = [rule.name for rule in RULES]
     assert re.findall(r"`(.+?)`", order) == list(dict.fromkeys(names))
