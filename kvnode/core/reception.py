@@ -73,7 +73,7 @@ class Reception:
             (self._writer.batches.filling, self._writer.batches.seal),
             (proposer.filling, proposer.seal),
             (proposer.batches.filling, proposer.batches.seal),
-            (self.transactions.queue.ended, self.transactions.queue.dispatch),
+            (self.transactions.queue.due, self.transactions.queue.dispatch),
         ]
         """What a turn gathers, and what acts on it. The next write of a key builds on the first step."""
         self._filling = [filling for filling, _ in self._sealing]

@@ -4,7 +4,7 @@ Promises: each gets the reply that it would have had alone, just after those bef
 transaction on a key is in its next batch. Never: is needed for safety: validation is (`commit.py`).
 
     add ─► forwarded, if other nodes use its keys (`forwarding.py`)
-        ─► a batch of its own, if its keys are free
+        ─► a batch of its own, if its keys are free, and no other node uses them
         ─► waiting ─► the next batch, with all that are connected to it by their keys
 
 See docs/internals/commit-queue.md "Batches".
@@ -76,8 +76,8 @@ class CommitQueue:
         self.awaited: set[bytes] = set()
         """Their keys."""
         self._numbers = count(1)
-        self.ended: list[BatchCommit] = []
-        """The batches of this turn after which others may begin. Invariant: none between turns."""
+        self.due: list[BatchCommit | Pending] = []
+        """What has ended or come in this turn, so that batches may begin. Invariant: none between turns."""
 
     def add(self, pending: Pending) -> None:
         """Carry out a transaction when its turn has come."""
@@ -91,7 +91,10 @@ class CommitQueue:
         ):
             return None
         if self._claims.keys().isdisjoint(pending.keys) and self.awaited.isdisjoint(pending.keys):
-            return self._begin([pending])
+            contended = local.contention.keys
+            if not contended or contended.keys().isdisjoint(pending.keys):
+                return self._begin([pending])
+            self.due.append(pending)  # the same message may bring more for its batch
         if len(self.waiting) >= config.SCRIPTS_WAITING_MAX:
             text = f"{config.SCRIPTS_WAITING_MAX} scripts and transactions wait here"
             return pending.answer(Failed(0, 0, Error.OVERLOADED, text))
@@ -130,13 +133,11 @@ class CommitQueue:
             if self._claims.get(key) is commit:
                 del self._claims[key]
         if self.waiting:
-            self.ended.append(
-                commit
-            )  # not at once: a long line that fails would all be on the stack
+            self.due.append(commit)  # not at once: a long line that fails would all be on the stack
 
     def dispatch(self) -> None:
         """Begin all whose turn has come, and refuse those that have waited for too long."""
-        self.ended.clear()
+        self.due.clear()
         now, slow = self.local.now, self._lua_is_slow()
         # Whether a transaction has scripts -> the keys for which it has to wait.
         blocked = {True: set(self._claims), False: set(self._claims)}
