@@ -62,7 +62,7 @@ class Mechanisms:
         self.at_tick: list[Callable[[Millis], None]] = []
         self.at_slow_tick: list[Callable[[Millis], None]] = []
         self.at_lost_peer: list[Callable[[NodeId], None]] = []
-        self.invariants: list[Callable[[], None]] = []
+        self._invariants: list[Callable[[], None]] = []
         self.working: list[Working] = []
 
     def add(self, *mechanisms: Any, quick: bool = False) -> None:
@@ -81,9 +81,14 @@ class Mechanisms:
             if hasattr(kind, "on_peer_lost"):
                 self.at_lost_peer.append(mechanism.on_peer_lost)
             if hasattr(kind, "check_invariants"):
-                self.invariants.append(mechanism.check_invariants)
+                self._invariants.append(mechanism.check_invariants)
             if hasattr(kind, "busy") and hasattr(kind, "wake_at"):
                 self.working.append(mechanism)
+
+    def check_invariants(self) -> None:
+        """What must hold of each between turns. Raises AssertionError."""
+        for check in self._invariants:
+            check()
 
     def on_ring(self, before: Routes, partitions: frozenset[int]) -> None:
         """The node has another ring, in which these partitions have other owners or moves."""

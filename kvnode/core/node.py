@@ -555,8 +555,7 @@ class Node:
 
         The simulator and the tests ask; a real node does not.
         """
-        for check in self._mechanisms.invariants:
-            check()
+        self._mechanisms.check_invariants()
 
     # ---- where mechanisms know what another one needs --------------------------------------
 

@@ -12,7 +12,6 @@ import pytest
 
 from kvctl.client.admin.history import node_history
 from kvnode import config
-from kvnode.core.metering.traffic import TrafficMeter
 from kvnode.protocol.activity import ClientLabel
 from kvnode.protocol.history import AskHistory, ProbeReply
 from kvnode.protocol.measurements import OTHER_CLIENTS, ClientFigures, NodeSample, Timing
@@ -24,6 +23,7 @@ from kvnode.shell.history.links import PeerProbes
 from kvnode.shell.history.process import CpuReading, ProcessMeter
 from kvnode.shell.history.recorder import UNREAD, Recorder
 from kvnode.shell.history.summaries import leading_clients
+from kvnode.shell.history.traffic import TrafficMeter
 from kvnode.shell.synctimer import SyncTimer
 from kvnode.shell.transport import Transport
 from kvnode.shell.unread import Line

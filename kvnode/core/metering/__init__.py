@@ -8,7 +8,6 @@ record.py       the record of one request, and its work. Read this first
 activity.py     the only table of open requests; it chooses those that get a record
 slowlog.py      the slow records, and what each has waited for
 stalls.py       the commits that have waited for the disk
-traffic.py      records added up by client, key and command, for the history
 rates.py        the hot keys and busy clients of the last seconds
 instruments.py  what only the shell knows: who a client is, and what the process did
 

@@ -20,7 +20,6 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.metering.instruments import Instruments, TimeSpent
 from kvnode.core.metering.record import RequestRecord
-from kvnode.core.metering.traffic import TrafficMeter, charge_commands
 from kvnode.core.node import Node
 from kvnode.core.state.budget import Background
 from kvnode.protocol.activity import ProcessPause, SlowRequest
@@ -38,6 +37,7 @@ from kvnode.shell.history.connections import NativeConnections
 from kvnode.shell.history.database import SAMPLE_SERIES, StoredRecord
 from kvnode.shell.history.links import LinkMeter
 from kvnode.shell.history.process import ProcessMeter
+from kvnode.shell.history.traffic import TrafficMeter, charge_commands
 from kvnode.shell.synctimer import SyncTimer, overlap_ms
 from kvnode.shell.transport import Transport
 
