@@ -22,7 +22,8 @@ COUNTERS = (
     *("gets", "puts", "hedged", "hinted", "hints_delivered", "evicted", "reaped"),
     *("registers_reaped", "scrubbed_keys", "snapshot_rows", "restored", "flushes", "scripts"),
     *("strong_outbid", "intents_met", "transactions_queued", "transactions_aborted"),
-    *("subscribers_cut_off", "cache_writes_refused"),
+    *("subscribers_cut_off", "cache_writes_refused", "connections_refused"),
+    *("hits_redis", "misses_redis", "hits_memcached", "misses_memcached"),
 )
 """The counters of a node's report whose growth a sample keeps."""
 PEAKS = (
@@ -120,7 +121,7 @@ class ClientFigures(Struct, frozen=True, array_like=True):
     work_ms: float = 0
     """The work that it has caused, without any waiting. Nodes of 0.5.0 leave it at 0."""
     connections: int = 0
-    """Those that are open at the end. They are counted only while the node's connections grow."""
+    """Those that are open at the end. Counted only while the node's connections grow or are refused."""
     cut_off: int = 0
     """Its subscribers that were disconnected because they read too slowly."""
 
@@ -131,7 +132,7 @@ class ClientFigures(Struct, frozen=True, array_like=True):
 
 
 class KeyFigures(Struct, frozen=True, array_like=True, gc=False):
-    """A stored key that is busy or contended. Its requests and their time are estimates."""
+    """A stored key that is busy, contended or has siblings. Its requests and their time are estimates."""
 
     key: bytes
     reads: int = 0
@@ -141,6 +142,8 @@ class KeyFigures(Struct, frozen=True, array_like=True, gc=False):
     """How often a request was outbid, met a lock, queued for one, or found a watched key changed."""
     aborts: int = 0
     """Those of the last kind, after which the client has to try again."""
+    siblings: int = 0
+    """The most concurrent versions that a sampled read has returned; 0 if none had several."""
 
 
 class NodeSample(Struct, frozen=True, array_like=True, kw_only=True):

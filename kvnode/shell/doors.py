@@ -115,6 +115,8 @@ class Doors:
         self._asked: list[tuple[ClientId, list[Message]]] = []
         """What follows from answers, for the node's next turn."""
         self._limit = DescriptorLimit()
+        self._failed_accepts = 0
+        """How often there was no descriptor for a new connection."""
         self._warn_at: Millis = 0
         """Before this time no further warning about connections is given."""
         self._resting: dict[int, Millis] = {}
@@ -201,6 +203,8 @@ class Doors:
     def counters(self) -> dict[str, int]:
         """What the ports add to the counters of a report."""
         counters = {"oversized_writes": self.oversized.total}
+        rejected = sum(door.rejected for door in self._doors.values())
+        counters["connections_refused"] = rejected + self._failed_accepts
         for door in self._doors.values():
             if door.protocol == "redis":
                 counters["subscribers_cut_off"] = door.cut_off
@@ -380,6 +384,7 @@ class Doors:
                 connection, address = door.listener.accept()
             except OSError as error:
                 if error.errno in (errno.EMFILE, errno.ENFILE):
+                    self._failed_accepts += 1
                     # The waiting connection would wake the loop without end.
                     self._selector.unregister(door.listener.fileno())
                     self._resting[door.listener.fileno()] = self._now + config.ACCEPT_PAUSE_MS

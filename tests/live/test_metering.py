@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
+
 import pytest
 import redis
 
+from kvctl.facts.diagnosis.audit import CARRIED_OUT
 from kvctl.testing import cluster
 from kvnode import config
 from kvnode.protocol.redis.databases import stored_key
@@ -77,3 +81,36 @@ def test_samples_have_the_backlog_of_each_stream_with_a_group(running):
         return {key: count for sample in samples for key, count in sample.stream_backlogs.items()}
 
     assert eventually(lambda: backlogs() == {stored_key(3, name): 130 for name in names}, 60)
+
+
+def test_samples_have_siblings_hits_and_misses(running, door):
+    client = running.client(timeout=30, session=False)
+    written = {b"few": 3, b"many": 20}
+    for key, count in written.items():
+        stale = client.put(key, b"first").context
+        for number in range(count):
+            client.put(key, b"%d" % number, context=stale)
+
+    def samples():
+        for key in (*written, b"absent"):
+            client.fetch(key)
+            door.get(key)
+        return client.admin.history(0, timeout=30).nodes["n1"].samples
+
+    def siblings():
+        return {each.key: each.siblings for s in samples() for each in s.hot_keys if each.siblings}
+
+    assert eventually(lambda: siblings() == {stored_key(0, k): n for k, n in written.items()}, 60)
+    assert eventually(lambda: {"hits_redis", "misses_redis"} <= set(samples()[-1].counters), 60)
+
+
+def test_a_diagnosis_recognizes_the_record_of_a_destructive_command(running):
+    client = running.client(timeout=30)
+    command = [sys.executable, "-m", "kvctl", "cache", "set", "9", "4MB"]
+    subprocess.check_call([*command, "--connect", running.endpoints])
+
+    def recognized():
+        events = client.admin.history(0, timeout=30).nodes["n1"].events
+        return [event for event in events if CARRIED_OUT.search(event.text)]
+
+    assert eventually(recognized, 60)

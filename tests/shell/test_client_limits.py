@@ -73,6 +73,7 @@ def test_a_port_rests_while_the_process_has_no_descriptor() -> None:
             node.until(lambda: accept.called)
             node.turn()
             assert accept.call_count == 1
+        assert node.doors.counters()["connections_refused"] == 1
         assert node.ask(b"PING") == b"+PONG"
 
 

@@ -8,7 +8,9 @@ members.py   network partitions, and members that were down
 checks.py    full disks, full caches, and what else `kvctl check` would have reported
 load.py      overload, contended keys and background work
 clients.py   expensive clients, clients that get errors or are cut off, mass deletes and expiry
-growth.py    connections and queues that only grow
+growth.py    connections and queues that only grow, and refused connections
+reads.py     cache misses, and keys with many siblings
+audit.py     the destructive commands just before an incident
 unexplained.py latency and errors that no other rule explains
 summaries.py which summaries of a long history deserve a look at their samples
 wording.py   times, durations and names in sentences

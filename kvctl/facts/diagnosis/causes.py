@@ -24,6 +24,7 @@ from kvctl.facts.diagnosis import (
     load,
     machines,
     members,
+    reads,
     unexplained,
 )
 from kvctl.facts.diagnosis.timeline import Episode, Incident, Timeline, latency_ms
@@ -74,6 +75,7 @@ RULES = (
     HistoryRule("filling disk", machines.filling_disks),
     HistoryRule("full cache", checks.full_caches),
     HistoryRule("failed check", checks.failed_checks, (*MACHINES, "full disk")),
+    HistoryRule("connection limit", growth.connection_limits),
     HistoryRule("mass removal", clients.mass_removals),
     HistoryRule("expensive client", clients.expensive_clients, ("mass removal",)),
     HistoryRule("contended key", load.contended_keys, (*MACHINES, "expensive client")),
@@ -88,6 +90,8 @@ RULES = (
         ("cpu limit", "stalled process", "contended key", "expensive client"),
     ),
     HistoryRule("background work", load.background_work, (*MACHINES, "full disk", *LOADS)),
+    HistoryRule("more misses", reads.cache_misses, ("full disk", "full cache", "mass removal")),
+    HistoryRule("many siblings", reads.many_siblings),
     HistoryRule("growing queue", growth.growing_queues, MACHINES),
     HistoryRule("connection leak", growth.connection_leaks),
     HistoryRule("slow subscriber", clients.slow_subscribers),

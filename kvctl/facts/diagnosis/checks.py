@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import NamedTuple, TypeAlias
 
+from kvctl.facts.diagnosis.audit import preceding_commands
 from kvctl.facts.diagnosis.timeline import SUSTAINED_S, Episode, Hit, Incident, Timeline
 from kvctl.facts.diagnosis.wording import listed
 from kvctl.facts.evidence import Evidence
@@ -142,7 +143,10 @@ def full_caches(timeline: Timeline) -> Iterator[Incident]:
             subjects=(),
             sentence=f"a cache {episode.tense('refuses', 'refused')} writes on "
             f"{listed(episode.nodes)}: it {episode.tense('is', 'was')} far over its budget",
-            evidence=(Evidence(text, "refused writes", "/s", plot),),
+            evidence=(
+                Evidence(text, "refused writes", "/s", plot),
+                *preceding_commands(timeline, episode),
+            ),
             next="write less, or raise the budget with kvctl cache set; kvctl cache ls shows it",
         )
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 
+from kvctl.facts.diagnosis.audit import preceding_commands
 from kvctl.facts.diagnosis.timeline import Episode, Hit, Incident, Timeline, added, typical
 from kvctl.facts.diagnosis.wording import (
     client_name,
@@ -233,11 +234,15 @@ def client_errors(timeline: Timeline) -> Iterator[Incident]:
             effect = f"{percent(errors.total() / commands.total())} of its commands failed"
         if commands:
             evidence.append(Evidence(f"it sent {ranked(commands)}"))
+        trigger = ""
+        if destructive := preceding_commands(timeline, episode):
+            evidence += destructive
+            trigger = ", right after a destructive command"
         yield Incident(
             episode=episode,
             subjects=(client_name(label),),
             sentence=f"{client_text(label)} {episode.tense('has had', 'had')} "
-            f"{errors.total():,} error replies, mostly {kind}",
+            f"{errors.total():,} error replies, mostly {kind}{trigger}",
             evidence=tuple(evidence),
             effect=effect,
             next=f"look for {kind} in that client's log: the reply says why",

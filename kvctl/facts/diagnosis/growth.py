@@ -1,4 +1,4 @@
-"""The rules about figures that only grow."""
+"""The rules about figures that only grow, and about the limit that connections reach."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from kvctl.facts.damage import key_name
 from kvctl.facts.diagnosis.timeline import Episode, Hit, Incident, Timeline
 from kvctl.facts.diagnosis.wording import client_name, client_text, listed
 from kvctl.facts.evidence import Evidence
+from kvctl.output import show, tally
 from kvnode.protocol.activity import ClientLabel
 from kvnode.protocol.measurements import OTHER_CLIENTS, NodeSample
 
@@ -108,6 +109,35 @@ def _leak(timeline: Timeline, episode: Episode) -> Incident:
         next="make it close its connections, or share one pool; kvctl activity counts them",
         harmless=True,
     )
+
+
+def connection_limits(timeline: Timeline) -> Iterator[Incident]:
+    """Nodes that had no room for new connections, however fast the others came."""
+    for episode in timeline.episodes(Hit(node, s) for node, s in timeline if _refused(s)):
+        fullest = max(episode.samples, key=connections)
+        count = sum(map(_refused, episode.samples))
+        text = f"{tally(count, 'attempt')} failed, with {connections(fullest):,} connections open on a node"
+        sentence = (
+            f"{listed(episode.nodes)} {episode.tense('cannot', 'could not')} take more connections"
+        )
+        for each in fullest.clients:
+            if each.client != OTHER_CLIENTS and 2 * each.connections > connections(fullest):
+                holds = episode.tense("holds", "held")
+                sentence += f": {client_text(each.client)} {holds} {each.connections:,}"
+                break
+        yield Incident(
+            episode=episode,
+            subjects=tuple(map(show, episode.nodes)),
+            sentence=sentence,
+            evidence=(Evidence(text, "connections", "", timeline.plot(episode, connections)),),
+            effect="new clients cannot connect, and their requests are not counted",
+            next="close idle connections, shrink the pools, or raise the node's ulimit -n",
+            harmless=True,
+        )
+
+
+def _refused(sample: NodeSample) -> int:
+    return sample.counters.get("connections_refused", 0)
 
 
 def growing_queues(timeline: Timeline) -> Iterator[Incident]:

@@ -13,7 +13,7 @@ from itertools import chain, zip_longest
 from msgspec.structs import replace
 
 from kvctl.client.admin.history import ClusterHistory, NodeHistory
-from kvctl.facts.diagnosis import checks, clients, growth, links, load, machines
+from kvctl.facts.diagnosis import checks, clients, growth, links, load, machines, reads
 from kvctl.facts.diagnosis.timeline import SUSTAINED_S, typical
 from kvnode.protocol.measurements import NodeCondition, NodeSample
 
@@ -41,6 +41,8 @@ SIGNS: tuple[tuple[Callable[[NodeSample], float], float], ...] = (
     *((partial(_held_ms, condition), 1) for condition in UNUSUAL),
     (lambda s: max(growth.backlogs(s).values(), default=0), growth.BACKLOG_MIN),
     (growth.connections, growth.LEAKED_MIN),
+    *((partial(reads.misses, port), reads.MISSES_MIN) for port in reads.PORTS),
+    (reads.most_siblings, reads.SIBLINGS_MANY),
     (lambda s: sum(s.slow.values()), clients.ERRORS_MIN),
     (lambda s: s.errors, clients.ERRORS_MIN),
 )

@@ -275,7 +275,7 @@ class Recorder(Instruments):
         grown = self._counts - before
         stops = self._process.pauses()
         pauses = self._process.take_pauses()
-        native_connections = self._count_connections(others_grew=grown["connections"] > 0)
+        native_connections = self._count_connections(grown)
         clients = self._traffic.take_clients()
         buckets = enumerate(zip_longest(report.took, self._took, fillvalue=0))
         return NodeSample(
@@ -323,12 +323,13 @@ class Recorder(Instruments):
             version=report.version,
         )
 
-    def _count_connections(self, *, others_grew: bool) -> int:
-        """Count each client's, if those of its kind have grown. Returns the number of native ones."""
+    def _count_connections(self, grown: Counter[str]) -> int:
+        """Count each client's, if they have grown or any was refused. Returns the number of native ones."""
+        is_full = grown["connections_refused"] > 0
         native = self._native.clients(self._transport.unread.lines.values())
-        labels = Counter(native if len(native) > self._native_count else ())
+        labels = Counter(native if is_full or len(native) > self._native_count else ())
         self._native_count = len(native)
-        if others_grew and self._transport.doors is not None:
+        if (is_full or grown["connections"]) and self._transport.doors is not None:
             labels.update(map(label_of, self._transport.doors.guests.values()))
         for label, count in labels.items():
             self._traffic.usage_of(label).connections += count

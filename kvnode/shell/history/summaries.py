@@ -33,7 +33,7 @@ LATEST = {
     *("disk_bytes", "disk_free_bytes", "disk_headroom_bytes"),
     *("native_connections", "epoch", "version"),
 }
-HIGHEST = frozenset(("max_ms", "peak_mean_ms", "pending_sync_ms"))
+HIGHEST = frozenset(("max_ms", "peak_mean_ms", "pending_sync_ms", "siblings"))
 LOWEST = frozenset(("since_ms", "min_disk_free_bytes"))
 """How fields are combined. All others are added."""
 
@@ -42,7 +42,7 @@ CLIENT_RANKS: tuple[Callable[[ClientFigures], float], ...] = (
     *map(attrgetter, ("work_ms", "connections", "cut_off")),
     lambda client: sum(client.errors.values()),
 )
-KEY_RANKS = tuple(map(attrgetter, ("reads", "writes", "took_ms", "conflicts")))
+KEY_RANKS = tuple(map(attrgetter, ("reads", "writes", "took_ms", "conflicts", "siblings")))
 
 
 def summary(earlier: NodeSample, later: NodeSample) -> NodeSample:

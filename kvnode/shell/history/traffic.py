@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.metering.counts import NATIVE_NAMES, ClientUsage, PortCounts
+from kvnode.core.metering.outcomes import TWO_VERSIONS
 from kvnode.core.metering.record import RequestRecord
 from kvnode.protocol import requests as m
 from kvnode.protocol.activity import ClientLabel
@@ -20,6 +21,9 @@ from kvnode.protocol.transactions import Transact
 
 REDIRECTIONS = (m.STOPPING, m.LATE_FOR_STRONG, m.AFTER_DEADLINE)
 """After these a native client tries again by itself."""
+FIXARRAY = 0x90
+ARRAY_16 = 0xDC
+"""How msgpack begins an array of up to 15 elements, and one of up to 65,535."""
 
 
 class KeyUsage(Struct, gc=False):
@@ -29,6 +33,7 @@ class KeyUsage(Struct, gc=False):
     reads: int = 0
     writes: int = 0
     took_ms: float = 0.0
+    siblings: int = 0
 
 
 class TrafficMeter:
@@ -76,6 +81,8 @@ class TrafficMeter:
             key.writes += weight
         else:
             key.reads += weight
+            if type(record.reply) is m.Got and record.reply.record >= TWO_VERSIONS:
+                key.siblings = max(key.siblings, _count_versions(record.reply.record))
 
     def on_conflict(self, key: bytes, *, aborted: bool) -> None:
         """A request has met another one on this key."""
@@ -105,8 +112,12 @@ class TrafficMeter:
         return [each for each in clients if each != ClientFigures(each.client)]
 
     def take_keys(self) -> list[KeyFigures]:
-        """The keys since the last call that had conflicts, or were drawn too often for chance."""
-        busy = [key for key, usage in self._keys.items() if usage.drawn >= config.HOT_KEY_SAMPLES]
+        """The keys since the last call that had conflicts or siblings, or were drawn too often for chance."""
+        busy = [
+            key
+            for key, usage in self._keys.items()
+            if usage.siblings or usage.drawn >= config.HOT_KEY_SAMPLES
+        ]
         keys = []
         for key in dict.fromkeys((*busy, *self._conflicts)):
             usage = self._keys.get(key) or KeyUsage()
@@ -117,12 +128,20 @@ class TrafficMeter:
                 took_ms=rounded_ms(usage.took_ms),
                 conflicts=self._conflicts[key],
                 aborts=self._aborts[key],
+                siblings=usage.siblings,
             )
             keys.append(figures)
         self._keys.clear()
         self._conflicts.clear()
         self._aborts.clear()
         return keys
+
+
+def _count_versions(record: bytes) -> int:
+    """Reads only the header, because a record may have megabytes."""
+    if record[0] == ARRAY_16:
+        return int.from_bytes(record[1:3])
+    return record[0] - FIXARRAY
 
 
 def _deletes(request: object) -> int:

@@ -22,6 +22,7 @@ from kvnode.protocol.measurements import (
     Start,
     Timing,
 )
+from kvnode.protocol.requests import Event
 from tests.harness.source import ROOT
 
 NODES = "n1", "n2", "n3"
@@ -89,6 +90,16 @@ def named(found):
 
 def with_cron(commands, **figures):
     return {"clients": (WEB, ClientFigures(CRON, commands, **figures))}
+
+
+def lookups(before, after, **later):
+    """Hits and misses that change after two minutes."""
+
+    def counters(second):
+        hits, misses = before if second < 120 else after
+        return {"hits_redis": hits, "misses_redis": misses} | ({} if second < 120 else later)
+
+    return {"seconds": range(600), "counters": counters}
 
 
 SLOW_DISK = {"syncs": timing(10, 150)}
@@ -159,6 +170,9 @@ def test_a_slow_disk_is_told_with_its_figures_and_its_time():
         (with_cron({"eval": 90}, took_ms=40_000), ("unexplained", "n3")),
         ({"stream_backlogs": lambda second: {b"jobs": 5 * second}}, ("growing queue", "jobs")),
         ({"native_connections": lambda second: second - 120}, ("connection leak",)),
+        ({"counters": {"connections_refused": 3}}, ("connection limit", "n3")),
+        (lookups((95, 5), (40, 60)), ("more misses",)),
+        ({"hot_keys": (KeyFigures(b"cart", siblings=12),)}, ("many siblings", "cart")),
         (LEAKING, ("connection leak", "cron")),
         (LEAKING | {"clients": ()}, ("connection leak",)),
         (CUT_OFF | with_cron({}, cut_off=1), ("slow subscriber", "cron")),
@@ -206,6 +220,13 @@ def test_each_cause_gives_one_finding(figures, expected):
         {"connections": lambda second: second, "requests": lambda second: 10 * second},
         {"seconds": PAST, "conditions": {"recovering": 2_000}},
         {"seconds": [120], "silent_peers": {"n1": 2_000}},
+        lookups((5, 95), (95, 5)),  # a cache warms up
+        lookups((95, 5), (95, 300)),  # a client begins to poll
+        lookups((300, 20), (0, 20)),  # workers run out of jobs
+        lookups((0, 0), (0, 90)),
+        lookups((95, 5), (90, 10), evicted=500),
+        {"hot_keys": (KeyFigures(b"cart", siblings=3),)},
+        {"seconds": [120], "hot_keys": (KeyFigures(b"cart", siblings=30),)},
         {"deletes": 5_000},
         FALL | {"counters": {"evicted": 3_000}},
         SCRUBBING,
@@ -455,3 +476,35 @@ def test_what_no_rule_explains_comes_with_what_changed_most():
 def test_the_time_before_a_node_existed_is_no_gap():
     measured = history(victims=NODES, starts=(Start(BEGIN_MS, 1, "first"),))
     assert list(unseen(measured, BEGIN_MS - 300_000, END_MS)) == []
+
+
+def test_misses_are_told_with_eviction_and_the_new_writer():
+    def clients(second):
+        return (WEB,) if second < 120 else (WEB, ClientFigures(CRON, {"set": 20}))
+
+    (finding,) = notes(history(clients=clients, **lookups((95, 5), (40, 60), evicted=50)))
+    assert "evicts more keys, and 60 % of the redis reads miss, against 5 %" in finding.detail
+    assert finding.evidence[-1].text.startswith("client cron")
+    (finding,) = notes(history(**lookups((95, 5), (40, 60))))
+    assert "evict" not in finding.detail
+
+
+def test_a_node_at_its_limit_names_who_holds_the_connections():
+    full = {"counters": {"connections_refused": 3}, "connections": 150}
+    (finding,) = notes(history(**full, **with_cron({}, connections=140)))
+    assert "client cron (redis, 10.0.0.9) holds 140" in finding.detail
+    (finding,) = notes(history(**full, **with_cron({}, connections=20)))
+    assert "cron" not in finding.detail
+
+
+@pytest.mark.parametrize(
+    ("second", "outcome", "is_quoted"),
+    [(119, "done", True), (119, "started", False), (60, "done", False), (200, "done", False)],
+)
+def test_errors_are_told_with_the_destructive_command_before_them(second, outcome, is_quoted):
+    measured = history(**with_cron({"Query": 9}, errors={"ResourceNotFoundException": 9}))
+    text = f"ann sent DeleteTable of orders: {outcome}"
+    event = Event(1, BEGIN_MS + second * 1_000, "n1", "audit", text)
+    measured.nodes["n1"] = replace(measured.nodes["n1"], events=(event,))
+    (finding,) = notes(measured)
+    assert (text in finding.evidence[-1].text) == is_quoted
