@@ -200,15 +200,19 @@ def background_work(stage: Stage, draw: Draw) -> Steps:
     for host in stage.hosts.values():
         host.env["KVNODE_MAX_PAIR_BYTES"] = "100000"
     stage.start_all()
-    count, kilobytes = draw.rng.randint(4_000, 6_000), draw.rng.randint(30, 60)
+    count, kilobytes = draw.rng.randint(1_000, 1_500), draw.rng.randint(30, 60)
     stage.run_client("rows", count, kilobytes)
     stage.kvctl("cluster", "budget", 100)
     stage.ask_from = time.monotonic()  # the bulk load has made the syncs slow
     yield None
     deadline = time.monotonic() + INCIDENT_S
-    while time.monotonic() < deadline:
-        stage.kvctl("repair", "scrub", draw.node)
-    yield Truth(f"scrubs {count} rows of {kilobytes} KB again and again", (draw.node,))
+    # Nor does one whose rows are all in the page cache, so each read takes as long as from a disk.
+    command = ["strace", "-o", os.devnull, "--trace=pread64"]
+    command += ["--inject=pread64:delay_exit=1ms", f"--attach={stage.processes[draw.node].pid}"]
+    with running(stage.hosts[draw.node].spawn(command, "strace.log")):
+        while time.monotonic() < deadline:
+            stage.kvctl("repair", "scrub", draw.node)
+    yield Truth(f"scrubs {count} rows of {kilobytes} KB from a cold disk", (draw.node,))
 
 
 def cpu_limit(stage: Stage, draw: Draw) -> Steps:

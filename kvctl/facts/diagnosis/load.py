@@ -24,6 +24,8 @@ from kvnode.protocol.activity import ClientLabel
 from kvnode.protocol.measurements import OTHER_CLIENTS, ClientFigures, KeyFigures, NodeSample
 
 SATURATED_MS_PER_S = 800
+QUEUEING_MS_PER_S, QUEUED_REQUESTS = 650, 8
+"""A node that also waits for its disk and its peers is saturated sooner, if so many requests wait on average."""
 REFUSED_SHARE = 0.01
 OVERLOAD_REQUESTS_PER_S = 200
 """A node that fewer requests keep busy has another problem than their number."""
@@ -33,7 +35,7 @@ CONFLICTS_MIN = 100
 FELT_MS = 40
 FELT_FACTOR = 4
 """Clients feel contention if their requests take so long, and so many times as long as a get or put."""
-ALWAYS_FELT_MS = 100
+ALWAYS_FELT_MS = 75
 
 BACKGROUND_MS_PER_S = 150
 CALM_WORK_SHARE = 0.25
@@ -65,7 +67,9 @@ def overloads(timeline: Timeline) -> Iterator[Incident]:
 def _is_saturated(sample: NodeSample) -> bool:
     if _background_ms(sample) > sample.busy_ms / 2:  # Beside many requests it would get less.
         return False
-    busy = sample.busy_ms >= SATURATED_MS_PER_S * sample.seconds
+    waited_ms = sum(each.took_ms for each in sample.clients)
+    queues = waited_ms >= QUEUED_REQUESTS * 1_000 * sample.seconds
+    busy = sample.busy_ms >= (QUEUEING_MS_PER_S if queues else SATURATED_MS_PER_S) * sample.seconds
     return busy or sample.overloaded > REFUSED_SHARE * sample.requests
 
 

@@ -155,6 +155,10 @@ def test_a_slow_disk_is_told_with_its_figures_and_its_time():
         (CONTENDED, ("contended key", "stock")),
         (SCANNING, ("expensive client", "cron")),
         (OVERLOADED, ("overload", "n3")),
+        (
+            OVERLOADED | {"busy_ms": 1_500} | with_cron({"set": 20_000}, took_ms=40_000),
+            ("overload", "n3"),
+        ),
         (SCRUBBING | {"latency": {50: 100}}, ("background work", "n3")),
         (with_cron({"sadd": 9}, errors={"WRONGTYPE": 9}), ("client errors", "cron")),
         (STARVED | {"victims": NODES}, ("cpu shortage", *NODES)),
