@@ -158,8 +158,8 @@ class MixedClients:
         self._meetings = meetings
         self._open = 0
         """Operations that are planned or under way, but for packets that wait for replies."""
-        self._fills = 0
-        """How many operations keep disks full now."""
+        self._fills_begun = self._fills_ended = 0
+        """The operations that keep disks full for a while."""
         self.packets = PacketSender(world)
         self.records = {group: GroupRecord() for group in sorted({op.key for op in case.ops})}
         self._visits = GroupPlan(
@@ -234,12 +234,12 @@ class MixedClients:
     def _memcached(self, op: PlannedOp, node: NodeId) -> None:
         self._world.happened["memcached commands"] += 1
         wire = self._world.node(node).door.connect_memcached()
-        met_full_disk = self._fills > 0
+        ended_before = self._fills_ended
 
         def note_delete(replies: list[Reply]) -> None:
             """A `set` that finds no room deletes the old value (docs/memcached.md)."""
             (words,), last = op.commands, self.packets.histories[op.key][-1]
-            unknown = met_full_disk and last.fate is Fate.UNKNOWN
+            unknown = self._fills_begun > ended_before and last.fate is Fate.UNKNOWN
             if words[0] == b"SET" and (unknown or NO_ROOM in str(replies[0])):
                 delete = replace(
                     last, commands=((b"DEL", words[1]),), told=NO_REPLY, lingers=unknown
@@ -341,14 +341,14 @@ class MixedClients:
 
         def free() -> None:
             self._open -= 1
-            self._fills -= 1
+            self._fills_ended += 1
             for disk in disks:
                 disk.fullness = ROOMY
 
         for disk in disks:
             disk.fullness = op.count
         self._open += 1
-        self._fills += 1
+        self._fills_begun += 1
         world.timeline.after(tenths(FULL_MS), free)
 
 
