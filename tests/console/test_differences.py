@@ -21,6 +21,11 @@ from tests.harness.kvctl.reports import N1, N2, N3, WALL, cluster, exchange, rep
 WHY = "n3 differs from n1 in partition 0, for 4s: it did not answer when a key was written"
 
 
+@pytest.fixture(autouse=True)
+def no_keys(monkeypatch):
+    monkeypatch.setattr("kvctl.console.screens.partition.scan_keys", lambda client, limit, r: [])
+
+
 class Differing(Asker):
     """A cluster in which n3 has another root of partition 0, and n1 reports these fields."""
 
@@ -36,7 +41,7 @@ class Differing(Asker):
         admin = SimpleNamespace(
             ask_each=lambda *_: {}, status=lambda seconds, roots: told, plan=lambda: None
         )
-        self.client = SimpleNamespace(admin=admin, scan=lambda limit, r: [])
+        self.client = SimpleNamespace(admin=admin)
 
     async def ask(self, question: Callable[[Client], Answer]) -> Answer:
         """Ask it."""

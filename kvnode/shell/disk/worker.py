@@ -168,8 +168,7 @@ class Worker:
 
         If it failed, `check` or its result's `full` says so before `tell` is called.
         """
-        if self.failure:  # a dead thread is noticed by whoever waits for it
-            self.check()
+        self.check()
         result = StatementResult(self._ended, tell)
         self._conn.reqs.put((sql, args, lambda: result, None))
         return result
