@@ -6,7 +6,7 @@ import asyncio
 import os
 import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import boto3
 import psutil
@@ -144,14 +144,16 @@ def test_a_throttled_transaction_is_cancelled(c, db):
 
 def test_a_single_write_meets_a_conflict_only_under_a_fault(c, db):
     def conflicts():
-        with ThreadPoolExecutor() as pool:
+        with ThreadPoolExecutor(32) as pool:
             transaction, puts = (
                 pool.submit(db.transact_write_items, TransactItems=[{"Put": ITEM}]),
                 [],
             )
+            # A put that comes just before the transaction may end with it, so none waits for another.
             while not transaction.done():
-                puts.append(pool.submit(db.put_item, **ITEM).exception())
-        return {type(error).__name__ for error in puts if error}
+                puts.append(pool.submit(db.put_item, **ITEM))
+                wait([transaction], 0.05)
+        return {type(put.exception()).__name__ for put in puts if put.exception()}
 
     c.delay("n1", 0.2)
     assert conflicts() == {"TransactionConflictException"}
