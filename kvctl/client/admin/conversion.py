@@ -71,7 +71,9 @@ def steps(key: bytes, keep: str | None) -> Generator[Request, Call, Converted]:
             return (yield from _beside_collection(versions, register, keep))
         seen = join(versions.record)
         if versions.found:
-            new, result = choose(versions, register, None if done else keep)
+            new, result = choose(
+                versions, register, None if done else keep, copy[0] if copy else None
+            )
             if new is not None:
                 marking = partial(write_mark, register=register, value=new)
                 mark = _past_of(requests.written_of((yield marking)))
@@ -130,11 +132,23 @@ def _copy(register: Item, new: Sibling, mark: Past) -> Generator[Request, Call, 
     try:
         written = requests.written_of((yield partial(write_register, register=register, value=new)))
     except Conflict as error:
-        if _is_strong(register, new) and error.applied == "no":
+        if error.applied == "no" and (
+            _is_strong(register, new) or (yield from _marked_by_one_run(key, new))
+        ):
             # The next run would take the write that came between for one over the copy.
             requests.written_of((yield partial(delete_mark, key=key, mark=mark)))
         raise
     return _past_of(written)
+
+
+def _marked_by_one_run(key: bytes, version: Sibling) -> Generator[Request, Call, bool]:
+    """Whether no other run has marked a version of an eventual key, and so none has copied it."""
+    versions = requests.item_of((yield partial(read_versions, key=key)))
+    author = _marker(version, stray=False)
+    marks = {each.number for each in versions.record if each.author == author}
+    return len(marks) == 1 and any(
+        (each.actor, each.time) == (version.actor, version.time) for each in versions.siblings
+    )
 
 
 def _settle_delete(
@@ -230,11 +244,18 @@ def check_keep(keep: str | None) -> None:
         raise Invalid(f"keep must be {' or '.join(KEEPS)}, not {keep!r}")
 
 
-def choose(versions: Item, register: Item, keep: str | None) -> tuple[Sibling | None, Converted]:
-    """The value to write to the register, if any, and the result. Raises `Conflict`."""
+def choose(
+    versions: Item, register: Item, keep: str | None, own_copy: Sibling | None = None
+) -> tuple[Sibling | None, Converted]:
+    """The value to write to the register, if any, and the result. Raises `Conflict`.
+
+    own_copy: the version that this run has copied. Another run may have marked a later one in vain.
+    """
     key, newest = versions.key, versions.siblings[-1]
     # Only a conversion writes the register of an eventual key. All later writes stand over the copy.
     copied = _written_since_mark(versions, register, stray=False)
+    if own_copy is not None and (own_copy.actor, own_copy.time) != (newest.actor, newest.time):
+        copied = False
     strong = copied or _is_strong(register, newest)
     weak = [sibling.value for sibling in versions.siblings if not (copied and sibling is newest)]
     values = dict.fromkeys([*[register.value] * strong, *weak])

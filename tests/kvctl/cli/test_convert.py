@@ -237,3 +237,42 @@ def test_a_version_that_is_deleted_beside_a_concurrent_put_is_not_copied(kv, mon
     before(monkeypatch, "write_mark", delete_and_put)
 
     assert kv.convert("token") == (b"token", b"new", (), True)
+
+
+class SteppedConversion:
+    """A conversion that stops before it writes the register."""
+
+    def __init__(self, kv, key):
+        self._kv, self._steps = kv, conversion.steps(key.encode(), None)
+        self._request = next(self._steps)
+        self.run_to(conversion.write_register)
+
+    def run_to(self, step=None):
+        while self._request.func is not step:
+            self._request = self._steps.send(self._kv._do(None, None, self._request))
+
+
+def test_a_put_between_two_conversions_is_not_taken_for_copied(kv):
+    kv.put("between", b"first", w="all")
+    winner = SteppedConversion(kv, "between")
+    kv.put("between", b"second", w="all")
+    loser = SteppedConversion(kv, "between")
+    with pytest.raises(Conflict, match="'second' in mode eventual"):
+        winner.run_to()
+    with pytest.raises(Conflict):
+        loser.run_to()
+    with pytest.raises(Conflict, match="'second' in mode eventual"):
+        kv.convert("between")
+    assert kv.convert("between", keep="eventual").value == b"second"
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_conversion_that_loses_leaves_the_mark_of_the_one_that_has_copied(kv, order):
+    key = f"twice {order}"
+    kv.put(key, b"10", w="all")
+    winner, loser = [SteppedConversion(kv, key) for _ in range(2)][::order]
+    winner.run_to(conversion.delete_versions)
+    with pytest.raises(Conflict):
+        loser.run_to()
+    kv.incr(key)
+    assert kv.convert(key, keep="eventual").value == b"11"
