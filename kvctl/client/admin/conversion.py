@@ -13,6 +13,10 @@ The mark is a tombstone beside the version. Its author is derived from the versi
 history names the register as it was read. So the run after an interrupted one sees whether the value
 has been copied. The register is read first: whoever sees the copy sees the mark, too.
 
+If runs have marked different versions, the marks do not tell which one was copied, and the caller must
+decide. A put may have replaced the other mark, so each mark has `MARKED` in its causal history, which
+the put inherits for at least `ATTEMPTS_MS`.
+
 What arrives after step 1 is not deleted by step 4. A put stays beside the register. A delete of the
 copied version is carried out on the register.
 """
@@ -31,6 +35,7 @@ from kvctl.client.call import Call
 from kvctl.client.errors import Conflict, Invalid
 from kvctl.client.items import Item, Sibling, Written
 from kvctl.client.session import Session
+from kvnode import config
 from kvnode.protocol.context import decode_context, encode_context, join
 from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.requests import WHOLE_OR_DESCRIBED, Get, Put
@@ -38,6 +43,8 @@ from kvnode.protocol.types import AUTHOR_BIT, CLIENT_DELETE, Actor, Past, missed
 
 KEEPS = ("strong", "eventual")
 SHOWN_BYTES_MAX = 60
+MARKED: Actor = int.from_bytes(b"convert") | AUTHOR_BIT
+"""An author that writes nothing. It stands in the causal history of every mark."""
 
 
 class Converted(NamedTuple):
@@ -71,9 +78,7 @@ def steps(key: bytes, keep: str | None) -> Generator[Request, Call, Converted]:
             return (yield from _beside_collection(versions, register, keep))
         seen = join(versions.record)
         if versions.found:
-            new, result = choose(
-                versions, register, None if done else keep, copy[0] if copy else None
-            )
+            new, result = choose(versions, register, None if done else keep)
             if new is not None:
                 marking = partial(write_mark, register=register, value=new)
                 mark = _past_of(requests.written_of((yield marking)))
@@ -192,7 +197,10 @@ def write_mark(session: Session, timeout_ms: int, register: Item, value: Sibling
     """The request of step 2."""
     key, seen = register.key, register.context
     put = requests.put(session, timeout_ms, key, None, "all", "quorum", context=seen)
-    return replace(put, force=True, author=_marker(value, stray=_is_strong(register, value)))
+    stored = stored_key(session.db, key)
+    past = decode_context(stored, put.context) | {MARKED: session.wall_ms() << 16}
+    author = _marker(value, stray=_is_strong(register, value))
+    return replace(put, force=True, author=author, context=encode_context(stored, past).encode())
 
 
 def write_register(session: Session, timeout_ms: int, register: Item, value: Sibling | None) -> Put:
@@ -233,6 +241,13 @@ def _written_since_mark(versions: Item, register: Item, *, stray: bool) -> bool:
     return bool(seen) and any(v.time > seen.get(v.actor, 0) for v in register.record)
 
 
+def _other_may_be_marked(versions: Item) -> bool:
+    """Whether a run may have marked another version than the newest. A full history may have lost `MARKED`."""
+    author = _marker(versions.siblings[-1], stray=False)
+    seen = join(tuple(version for version in versions.record if version.author != author))
+    return MARKED in seen or sum(actor >= AUTHOR_BIT for actor in seen) >= config.AUTHORS_MAX
+
+
 def _is_strong(register: Item, newest: Sibling) -> bool:
     """Whether the register is a side to keep. A deletion is one only if it came after the versions."""
     return register.found or any(version.time >= newest.time for version in register.record)
@@ -244,19 +259,13 @@ def check_keep(keep: str | None) -> None:
         raise Invalid(f"keep must be {' or '.join(KEEPS)}, not {keep!r}")
 
 
-def choose(
-    versions: Item, register: Item, keep: str | None, own_copy: Sibling | None = None
-) -> tuple[Sibling | None, Converted]:
-    """The value to write to the register, if any, and the result. Raises `Conflict`.
-
-    own_copy: the version that this run has copied. Another run may have marked a later one in vain.
-    """
+def choose(versions: Item, register: Item, keep: str | None) -> tuple[Sibling | None, Converted]:
+    """The value to write to the register, if any, and the result. Raises `Conflict`."""
     key, newest = versions.key, versions.siblings[-1]
     # Only a conversion writes the register of an eventual key. All later writes stand over the copy.
-    copied = _written_since_mark(versions, register, stray=False)
-    if own_copy is not None and (own_copy.actor, own_copy.time) != (newest.actor, newest.time):
-        copied = False
-    strong = copied or _is_strong(register, newest)
+    written = _written_since_mark(versions, register, stray=False)
+    copied = written and not _other_may_be_marked(versions)
+    strong = written or _is_strong(register, newest)
     weak = [sibling.value for sibling in versions.siblings if not (copied and sibling is newest)]
     values = dict.fromkeys([*[register.value] * strong, *weak])
     if keep == "strong" and not strong:
@@ -265,7 +274,7 @@ def choose(
     if keep is None and len(values) > 1:
         raise _undecided(versions, register if strong else None).about(key)
     stays = copied or (strong and keep != "eventual")
-    if not stays and _written_since_mark(versions, register, stray=True):
+    if not stays and (written or _written_since_mark(versions, register, stray=True)):
         if register.value != newest.value:
             text = (
                 f"an interrupted conversion may have kept {_shown(newest.value)} already, and the "

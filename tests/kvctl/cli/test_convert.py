@@ -14,6 +14,8 @@ from kvctl import AsyncClient, Client, Conflict, Invalid
 from kvctl.client import requests
 from kvctl.client.admin import conversion
 from kvctl.client.items import Sibling
+from kvnode import config
+from kvnode.protocol.types import AUTHOR_BIT
 from tests.conftest import Kvctl
 
 
@@ -240,12 +242,12 @@ def test_a_version_that_is_deleted_beside_a_concurrent_put_is_not_copied(kv, mon
 
 
 class SteppedConversion:
-    """A conversion that stops before it writes the register."""
+    """A conversion that stops before a step."""
 
-    def __init__(self, kv, key):
+    def __init__(self, kv, key, stop=conversion.write_register):
         self._kv, self._steps = kv, conversion.steps(key.encode(), None)
         self._request = next(self._steps)
-        self.run_to(conversion.write_register)
+        self.run_to(stop)
 
     def run_to(self, step=None):
         while self._request.func is not step:
@@ -276,3 +278,23 @@ def test_a_conversion_that_loses_leaves_the_mark_of_the_one_that_has_copied(kv, 
         loser.run_to()
     kv.incr(key)
     assert kv.convert(key, keep="eventual").value == b"11"
+
+
+@pytest.mark.parametrize("put_before", [conversion.write_mark, conversion.write_register])
+@pytest.mark.parametrize("dies_before", [conversion.delete_versions, conversion.read_register])
+@pytest.mark.parametrize("writers", [1, config.AUTHORS_MAX + 2])
+def test_a_put_between_two_interrupted_conversions_is_kept(kv, put_before, dies_before, writers):
+    key = f"{put_before.__name__} {dies_before.__name__} {writers}"
+    kv.put(key, b"first", w="all")
+    winner = SteppedConversion(kv, key, put_before)
+    put = partial(requests.put, key=key, value=b"second", w="all", mode="eventual")
+    for author in range(AUTHOR_BIT + 1, AUTHOR_BIT + 1 + writers):
+        kv._do(None, None, lambda *args, author=author: replace(put(*args), author=author))
+    SteppedConversion(kv, key)
+    winner.run_to(dies_before)
+
+    with pytest.raises(Conflict, match="'first' in mode strong, and has 'second' in mode eventual"):
+        kv.convert(key)
+    with pytest.raises(Conflict, match="may have kept 'second'"):
+        kv.convert(key, keep="eventual")
+    assert kv.convert(key, keep="strong") == (key.encode(), b"first", (b"second",), True)
