@@ -32,19 +32,28 @@ from msgspec.structs import replace
 
 from kvctl.client import requests
 from kvctl.client.call import Call
-from kvctl.client.errors import Conflict, Invalid
+from kvctl.client.errors import Conflict, Invalid, Unavailable
 from kvctl.client.items import Item, Sibling, Written
 from kvctl.client.session import Session
 from kvnode import config
 from kvnode.protocol.context import decode_context, encode_context, join
 from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.requests import WHOLE_OR_DESCRIBED, Get, Put
-from kvnode.protocol.types import AUTHOR_BIT, CLIENT_DELETE, Actor, Past, missed_deletes
+from kvnode.protocol.types import (
+    AUTHOR_BIT,
+    CLIENT_DELETE,
+    Actor,
+    Past,
+    missed_deletes,
+    time_to_wall,
+)
 
 KEEPS = ("strong", "eventual")
 SHOWN_BYTES_MAX = 60
 MARKED: Actor = int.from_bytes(b"convert") | AUTHOR_BIT
 """An author that writes nothing. It stands in the causal history of every mark."""
+MARK_VALID_MS = 60_000
+"""How long after its mark a copy may be sent. Later, a put may have dropped `MARKED` by the time it arrives."""
 
 
 class Converted(NamedTuple):
@@ -134,8 +143,9 @@ def _was_deleted(version: Sibling, versions: Item) -> bool:
 def _copy(register: Item, new: Sibling, mark: Past) -> Generator[Request, Call, Past]:
     """Step 3. mark: the causal history that covers the mark. Ends with that of the copy."""
     key = register.key
+    copying = partial(write_register, register=register, value=new, mark=mark)
     try:
-        written = requests.written_of((yield partial(write_register, register=register, value=new)))
+        written = requests.written_of((yield copying))
     except Conflict as error:
         if error.applied == "no" and (
             _is_strong(register, new) or (yield from _marked_by_one_run(key, new))
@@ -203,9 +213,18 @@ def write_mark(session: Session, timeout_ms: int, register: Item, value: Sibling
     return replace(put, force=True, author=author, context=encode_context(stored, past).encode())
 
 
-def write_register(session: Session, timeout_ms: int, register: Item, value: Sibling | None) -> Put:
-    """The request of step 3."""
+def write_register(
+    session: Session,
+    timeout_ms: int,
+    register: Item,
+    value: Sibling | None,
+    mark: Past | None = None,
+) -> Put:
+    """The request of step 3. mark: the causal history of the value's mark. Raises `Unavailable`."""
     key, seen = register.key, register.context
+    if mark is not None and session.wall_ms() - time_to_wall(mark.get(MARKED, 0)) > MARK_VALID_MS:
+        text = "the conversion was held up for over a minute, and has copied nothing: run it again"
+        raise Unavailable(text, "kvctl convert KEY").about(key)
     put = requests.put(session, timeout_ms, key, value, mode="strong", if_match=seen)
     return replace(put, force=True)
 

@@ -13,7 +13,9 @@ from msgspec.structs import replace
 from kvctl import AsyncClient, Client, Conflict, Invalid
 from kvctl.client import requests
 from kvctl.client.admin import conversion
+from kvctl.client.errors import Unavailable
 from kvctl.client.items import Sibling
+from kvctl.client.session import Session
 from kvnode import config
 from kvnode.protocol.types import AUTHOR_BIT
 from tests.conftest import Kvctl
@@ -298,3 +300,17 @@ def test_a_put_between_two_interrupted_conversions_is_kept(kv, put_before, dies_
     with pytest.raises(Conflict, match="may have kept 'second'"):
         kv.convert(key, keep="eventual")
     assert kv.convert(key, keep="strong") == (key.encode(), b"first", (b"second",), True)
+
+
+def test_a_conversion_that_was_held_up_copies_nothing(kv, monkeypatch):
+    kv.put("held up", b"value", w="all")
+    held_up = SteppedConversion(kv, "held up")
+    with monkeypatch.context() as patch:
+        wall_ms = Session.wall_ms
+        patch.setattr(Session, "wall_ms", lambda self: wall_ms(self) + config.ATTEMPTS_MS)
+        with pytest.raises(Unavailable, match="held up"):
+            held_up.run_to()
+    assert not requests.item_of(
+        kv._do(None, None, partial(conversion.read_register, key=b"held up"))
+    ).found
+    assert kv.convert("held up") == (b"held up", b"value", (), True)
