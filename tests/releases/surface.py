@@ -190,7 +190,7 @@ LINES = """
     get a --siblings -r all; get b -r all; get b a --siblings -r all; get none; get r --mode strong
     exists b; incr counter; ttl b; expire b 2d; cp b c; scan; scan --count; explain b; explain r
     explain --partition 0; delete c; delete --prefix b --yes; status; check; wait ring-ready
-    version; node ls; node ls --matrix; node info n1; node stats n1; ring show; ring owners
+    queues jobs; version; node ls; node ls --matrix; node info n1; node stats n1; ring show; ring owners
     hints ls; hints deliver; hints throttle 1000; repair status; repair run; repair pause
     repair resume; cluster leave n3; cluster plan; cluster clear; cluster throttle 10MB
     fault delay n1 1ms --yes; fault ls; fault heal --all; fault kill n1 --dry-run; events
@@ -198,8 +198,8 @@ LINES = """
     simulate --nodes 3 --minutes 1 --rate 1 --profile calm; put a; node stop n3 --yes; down
 """
 """Command lines for a new cluster of three nodes, in this order."""
-FREE = re.compile(r"node stats n1: counters\.|simulate .*: outcomes\.")
-"""Which counters there are is no promise."""
+FREE = re.compile(r"node stats n1: counters\.|simulate .*: outcomes\.|--partition 0: exchange\.")
+"""Which counters there are is no promise. Whether a partition has had an exchange yet is chance."""
 
 
 def fields(run: Run) -> Iterator[str]:
