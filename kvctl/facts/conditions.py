@@ -43,7 +43,7 @@ def ring_ready(cluster: ClusterReport) -> str:
         return ""
     if ring.moves:
         return progress_text(progress(cluster))
-    gone = [node for node in ring.leaving if node in silent(cluster)]
+    gone = [node for node in ring.leaving if node in silent(cluster) and node not in ring.lost]
     if gone:
         return (
             f"{gone[0]} has handed over its partitions, but is down and leaves when it is back. "

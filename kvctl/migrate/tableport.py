@@ -37,9 +37,7 @@ SIGNING = "kvctl auth aws NAME writes the file for AWS_SHARED_CREDENTIALS_FILE"
 def _credentials() -> Any:
     """Those that the environment holds or names. Raises `Refused`."""
     if find_spec("botocore") is None:
-        raise Refused(
-            "a secured DynamoDB port needs pip install '.[migrate]' in the source of kvctl"
-        )
+        raise Refused("a secured DynamoDB port needs the extra migrate: pip install botocore")
     from botocore.credentials import EnvProvider, SharedCredentialProvider
     from botocore.exceptions import BotoCoreError
 

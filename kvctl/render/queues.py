@@ -66,6 +66,11 @@ def caveats(found: ClusterQueues) -> list[str]:
         for queue in found.queues
         if queue.kind not in (LIST, STREAM)
     ]
+    notes += [
+        f"{show(split_key(queue.key)[1])} is not in database {found.db}: --db names another"
+        for queue in found.queues
+        if queue.kind == LIST and not (queue.length or queue.in_use or found.db is None)
+    ]
     if unread := sum(not queue.was_read for queue in found.queues):
         notes.append(f"{tally(unread, 'queue')} could not be read: the last known length is shown")
     if found.partial:

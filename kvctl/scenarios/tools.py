@@ -132,7 +132,7 @@ def _interpreter() -> Interpreter:
     try:
         from kvnode.shell.lua.interpreter import Interpreter
     except ImportError as error:
-        raise Invalid("scripts need the package lupa", "pip install 'kvctl[scripts]'") from error
+        raise Invalid("scripts need the package lupa", "pip install lupa") from error
     return Interpreter(secret=0)
 
 

@@ -43,8 +43,7 @@ def _open(name: str, path: Path, node: str, durability: str, settings: Settings)
             from kvnode.shell.rocks.engine import RocksEngine
         except ImportError as error:
             raise StoreFailed(
-                f"engine rocksdb needs the package rocksdict ({error}): "
-                "run pip install '.[rocksdb]' in the source of kvctl"
+                f"engine rocksdb needs the package rocksdict ({error}): run pip install rocksdict"
             ) from error
         return RocksEngine(path, node, durability, settings)
     return SqliteEngine(path, node, durability, settings)

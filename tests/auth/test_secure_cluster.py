@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import shutil
 import signal
 import socket
 import ssl
@@ -370,3 +371,18 @@ def test_a_node_says_why_it_does_not_start(secure: Secure, flags: str, code: int
     assert ran.returncode == code and why in ran.stderr and "Traceback" not in ran.stderr, (
         ran.stderr
     )
+
+
+def test_a_wipe_names_the_credentials_and_a_copy_of_them_works_again(kvctl, tmp_path) -> None:
+    keys = kvctl.home / "clusters/local/keys"
+    kvctl.up(1, "--secure")
+    assert kvctl("auth", "new", "shop", "--role", "write").code == 0
+    shutil.copytree(keys, tmp_path / "keys")
+    asked = kvctl("down", "--wipe", "--dry-run")
+    assert "its credentials are deleted" in asked.text + asked.errors
+    assert kvctl("down", "--wipe", "--yes").code == 0
+
+    shutil.copytree(tmp_path / "keys", keys)
+    kvctl.up(1, "--secure")
+
+    assert kvctl("put", "k", "v", KVCTL_KEY=str(tmp_path / "keys/shop.key")).code == 0

@@ -82,6 +82,8 @@ def test_lengths_groups_and_waiting_workers_are_read(node):
     assert (jobs["length"], events["length"], mail["waiting"]) == (20, 8, 1)
     assert [(g["name"], g["lag"], g["pending"]) for g in events["groups"]] == [("billing", 6, 2)]
     assert caveats(QueueReader(9, [b"user"]).read(client)) == ["user is a hash, and not a queue"]
+    absent = QueueReader(9, [b"absent"]).read(client)
+    assert caveats(absent) == ["absent is not in database 0: --db names another"]
 
 
 @awaited

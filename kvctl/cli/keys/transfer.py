@@ -116,7 +116,7 @@ def export(
 def require_redis_py() -> None:
     """Raise `Usage` unless the library for the URL of a Redis is installed."""
     if find_spec("redis") is None:
-        raise Usage("a Redis URL needs pip install '.[migrate]' in the source of kvctl")
+        raise Usage("a Redis URL needs the extra migrate: pip install redis")
 
 
 def export_lines(ctl: Ctl, prefix: str, file: str | None, *, keep_permissions: bool) -> None:

@@ -402,7 +402,7 @@ def new_spec(name: str, asked: dict[str, int | str | None]) -> ClusterSpec:
     if engine not in ENGINES:
         raise Usage(f"--engine must be one of {', '.join(ENGINES)}, not {engine!r}")
     if engine == "rocksdb" and find_spec("rocksdict") is None:
-        raise Usage("--engine rocksdb needs pip install '.[rocksdb]' in the source of kvctl")
+        raise Usage("--engine rocksdb needs the extra rocksdb: pip install rocksdict")
     config = config_path(str(asked["config"])) if asked["config"] else ""
     nodes = [NodeSpec(f"n{i + 1}", f"127.0.0.1:{port + i}") for i in range(count)]
     allowed = asked["allow_faults"] is not False
@@ -571,7 +571,9 @@ def _warn_of_another(ctl: Ctl, cluster: Cluster) -> None:
 def down(
     ctl: Ctl,
     name: Name = "local",
-    wipe: Annotated[bool, typer.Option("--wipe", help="Delete its data and logs, too.")] = False,
+    wipe: Annotated[
+        bool, typer.Option("--wipe", help="Delete its data, logs and credentials, too.")
+    ] = False,
     yes: Yes = False,
     dry_run: DryRun = False,
 ) -> None:
@@ -582,6 +584,8 @@ def down(
     cluster = local.load(name)
     what = f"stop {', '.join(cluster.running()) or 'nothing'}"
     risks = [f"{cluster.path} is deleted, with the data of {len(cluster.spec.nodes)} nodes"] * wipe
+    if wipe and cluster.spec.secure:
+        risks.append("its credentials are deleted too, and no backup has them")
     if not agreed(ctl, "down", what, risks, yes=yes, dry_run=dry_run):
         return
     stopped = cluster.end_all()

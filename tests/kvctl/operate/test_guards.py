@@ -69,6 +69,8 @@ def test_force_remove_is_for_lost_majorities_only() -> None:
     gone = five(msgspec.structs.replace(FIVE, leaving=(N1,)), n1=None)
     assert removal_problem(gone, "n1") is None, "it has nothing left to give"
     assert "kvctl cluster force-remove n1" in ring_ready(gone)
+    replaced = five(msgspec.structs.replace(FIVE, leaving=(N1,), lost=(N1,)), n1=None)
+    assert ring_ready(replaced) == "n1 has handed over its partitions and is yet to leave"
     assert problem(removal_problem(five(), "n7"))[0] is NoSuchObject
     risk = removal_risk(five(), ["n1", "n2", "n3"])
     lost = sum(set(FIVE.owner_ids(p)) <= {N1, N2, N3} for p in range(64))
