@@ -345,7 +345,7 @@ def main(name: str, source: str = ".") -> None:
         Path(packages, "sitecustomize.py").write_text(A_YEAR_BEHIND)
         env = {key: value for key, value in os.environ.items() if not key.startswith("KVCTL_")}
         env["PYTHONPATH"] = os.pathsep.join((packages, str(HERE.parents[1])))
-        env["FIRST_PORT"] = str(free_ports(4, in_a_row=True, beside=(1_000, 2_000))[0])
+        env["FIRST_PORT"] = str(free_ports(4, in_a_row=True, beside=(1_000, 2_000, 3_000))[0])
         code = "import sys, tests.releases.record as r; r.record(*map(r.Path, sys.argv[1:]))"
         command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", code, str(folder)]
         command.append(str(Path(source).resolve()))
