@@ -255,6 +255,24 @@ def test_the_collector_spares_a_page_that_is_used_again(monkeypatch) -> None:
     assert ask(world, "n1", READ) == [JOBS]
 
 
+@pytest.mark.parametrize("rows_at_once", [3, config.SCAN_ROWS_MAX])
+def test_the_anchor_stays_until_a_page_that_the_first_owner_lacks_is_gone(
+    monkeypatch, rows_at_once
+):
+    monkeypatch.setattr(config, "SCAN_ROWS_MAX", rows_at_once)
+    world = with_queue()
+    world.run(5_000)
+    anchor, *_, last = pages(world)
+    first, second, _ = world.owners(anchor)
+    world.disk(first).write_registers({last: b""})
+    ask(world, "n1", "DEL q")
+    world.run(6_000)
+    assert pages(world) == [anchor, last]
+
+    world.disk(first).write_registers({last: world.disk(second).kept_registers[last]})
+    assert await_collection(world) == []
+
+
 def test_a_lost_anchor_costs_no_element(monkeypatch) -> None:
     monkeypatch.setattr(config, "COLLECT_FULL_PASS_MS", 0)
     world = with_queue()

@@ -8,7 +8,8 @@ read later is therefore that transaction's or a newer one. If it does not reach 
 before the page is written again, by a command or by a restore; and then it has another version.
 
 The anchor says which key has the head. It changes together with a RENAME, so it is read before and
-after the head. It is deleted last: most passes skip a collection without one.
+after the head. It is deleted last, once a majority has no page left: most passes skip a collection
+without one, and all do once its tombstone is gone.
 """
 
 from __future__ import annotations
@@ -22,12 +23,14 @@ from kvnode.core.functions.paged.entries import opened
 from kvnode.core.functions.paged.reader import PageReader, PagesMissing
 from kvnode.core.state.budget import Background
 from kvnode.core.state.local import Local
+from kvnode.core.state.members import Inquiry, Wait
 from kvnode.core.state.spans import TOMBSTONES, SpanPage, read_span
-from kvnode.core.tasks.scheduler import Coroutine, Tasks
+from kvnode.core.tasks.scheduler import Coroutine, Future, Tasks
 from kvnode.core.transactions.copies import Copies
 from kvnode.core.transactions.locking import reply_of
 from kvnode.core.values.order import KeySpan, span_after
 from kvnode.core.values.store import Unreadable
+from kvnode.protocol.dynamodb.messages import RangeRead, ReadRange
 from kvnode.protocol.messages import Failed, Put
 from kvnode.protocol.redis.databases import PAGES_HEADER
 from kvnode.protocol.redis.kinds import HEAD
@@ -39,7 +42,7 @@ from kvnode.protocol.redis.pages import (
     split_page_key,
     unpack_head,
 )
-from kvnode.protocol.types import DEFAULT, STRONG, Millis, version_token
+from kvnode.protocol.types import DEFAULT, STRONG, Millis, NodeId, version_token
 
 ALL_PAGES = span_after(b"", PAGES_HEADER)
 _DELETE = pack_step(b"DEL", ())
@@ -160,9 +163,44 @@ class PageCollector:
                 break
             span = span.beyond(rows.end)
         if complete and live is None:
+            yield from self._confirm_no_pages(collection)
             yield from self._delete_unreached(collection, [anchor], reached)
         elif complete and live is not None:
             self._swept[collection] = live.head.abandoned
+
+    def _confirm_no_pages(self, collection: bytes) -> Coroutine[None]:
+        """Raise `Interrupted` unless a majority has only the anchor. This node may have missed pages."""
+        anchor = page_key(collection, ANCHOR)
+        span, partition = _pages_of(collection).beyond(anchor), self._local.routes.partition(anchor)
+        while end := (yield from self._empty_up_to(span, partition)):
+            span = span.beyond(end)
+            yield from self._pause(0)
+
+    def _empty_up_to(self, span: KeySpan, partition: int) -> Coroutine[bytes]:
+        """The key up to which a majority has no value in a span; empty if that holds for all of it."""
+        local, routes, answered = self._local, self._local.routes, Future()
+
+        def empty(asked: Inquiry[RangeRead]) -> list[NodeId]:
+            answers = asked.answers.items()
+            return [n for n, a in answers if not (a.rows or a.problem or partition in a.lost)]
+
+        inquiry = Inquiry(
+            nodes=routes.holders(partition),
+            question=lambda rid, _: ReadRange(
+                rid, routes.since[partition], partition, *span, 1, live=True
+            ),
+            kind=RangeRead,
+            then=answered.resolve,
+            deadline=local.now + local.settings.deadline_ms,
+            enough=lambda asked: routes.poll(partition).suffice(empty(asked)),
+            wait=Wait.NO_LONGER,
+            skip=local.peers.avoided,
+        )
+        local.members.ask(inquiry)
+        yield answered
+        if not routes.poll(partition).suffice(empty(inquiry)):
+            raise Interrupted
+        return span.nearest(*[inquiry.answers[node].end for node in empty(inquiry)])
 
     def _delete_unreached(
         self, collection: bytes, keys: list[bytes], reached: set[bytes]
