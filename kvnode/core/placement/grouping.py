@@ -38,12 +38,17 @@ def regrouped(
     """As `reassign`, but with few replica sets in place of the fewest moves."""
     index = {member.id: i for i, member in enumerate(members)}
     before = [[index[node] for node in owners if node in index] for owners in owners_before]
-    wanted = _replica_sets(members, before, q, min(n, len(members)))
+    copies = min(n, len(members))
+    wanted = _replica_sets(members, before, q, copies)
     balanced = reassign(members, owners_before, q, n)
     if len(set(map(frozenset, balanced))) <= len(wanted):
         return balanced
+    after = _match(before, wanted)
+    # The sets depend on the present ones. Take at once what a second regrouping would find.
+    while len(fewer := _replica_sets(members, after, q, copies)) < len(set(after)):
+        after = _match(before, fewer)
     names: list[list[NodeId]] = []
-    for old, new in zip(before, _match(before, wanted), strict=True):
+    for old, new in zip(before, after, strict=True):
         kept = [i for i in old if i in new]
         gained = [i for i in new if i not in old]
         gained.sort(key=lambda i: rank(len(names), i))  # so that all receive in the first step
@@ -52,7 +57,7 @@ def regrouped(
 
 
 def _replica_sets(
-    members: Sequence[Member], before: list[list[int]], q: int, copies: int
+    members: Sequence[Member], before: Sequence[Sequence[int]], q: int, copies: int
 ) -> Counter[ReplicaSet]:
     """The new replica sets, each with its number of partitions."""
     shares = exact_shares(members, q, copies)

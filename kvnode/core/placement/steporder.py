@@ -1,6 +1,7 @@
 """The order in which a partition exchanges its owners, where a move takes several steps.
 
 Promises: after no step does a host or rack have more copies than it has before or after the move.
+If the members of one host name different racks, that holds for hosts only.
 Never: changes who the owners are.
 
 A step exchanges the first owner that goes for the first that comes (`Ring.step`). With racks a, b and c,
@@ -27,12 +28,17 @@ def in_safe_order(
     order = []
     for gained in [i for i in then if i not in now][: len(going)]:
         owners.add(gained)
-        lost = min(going, key=lambda i: (_copies(members, owners - {i}) - allowed).total())
+        lost = min(going, key=lambda i: _severity(_copies(members, owners - {i}) - allowed))
         owners.remove(lost)
         going.remove(lost)
         order.append(lost)
     in_turn = iter(order + going)
     return tuple(i if i in then else next(in_turn) for i in now)
+
+
+def _severity(excess: Counter[tuple[str, str]]) -> tuple[int, int]:
+    """A copy too many on a host is worse than one in a rack."""
+    return sum(count for (kind, _), count in excess.items() if kind == "host"), excess.total()
 
 
 def _copies(members: Sequence[Member], owners: Iterable[int]) -> Counter[tuple[str, str]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from kvctl.facts.shape import settled, transfers
@@ -55,7 +55,15 @@ def test_nine_nodes_become_three_groups_and_most_copies_stay(racks):
     assert moved(plan) < 0.45 * 3 * 256
 
 
+def members_of(hosts, racks, weights):
+    """One member for each digit."""
+    labels = enumerate(zip(hosts, racks, weights, strict=True), 1)
+    return [node(i, f"h{host}", f"r{rack}", int(weight)) for i, (host, rack, weight) in labels]
+
+
 @given(anyone(), st.integers(1, 5), st.sampled_from([16, 64]))
+@example(members_of("411112313", "121111211", "111111111"), 3, 64)
+@example(members_of("11121", "11111", "11227"), 3, 16)
 @settings(max_examples=many(60, 1_000), deadline=None, print_blob=True)
 def test_any_cluster_gets_few_sets_within_all_rules(members, n, q):
     ring = found("c", members, n, q, 1)
