@@ -21,7 +21,7 @@ from hypothesis import HealthCheck, settings
 from kvctl.local import processes
 from kvctl.local.spec import DOOR_PORTS
 from kvnode.sim.world import machine
-from tools.live.procs import SPARE, free_ports
+from tools.live.procs import RESERVED, SPARE, free_ports
 from tools.live.warm import warm
 from tools.live.watching import eventually as eventually
 
@@ -124,6 +124,15 @@ class Kvctl:
             for fault in json.loads(log.read_bytes())["faults"]:
                 if fault["timer"] is not None:
                     processes.kill(processes.Process(**fault["timer"]))
+
+
+@pytest.fixture(scope="module", autouse=True)
+def release_ports() -> Iterator[None]:
+    """Give up the ports that a module has reserved. Each takes a descriptor, and `select` fails above 1,023."""
+    kept = len(RESERVED)
+    yield
+    while len(RESERVED) > kept:
+        RESERVED.pop().close()
 
 
 @pytest.fixture

@@ -18,11 +18,11 @@ SPARE = 4
 
 
 RESERVED: list[Reservation] = []
-"""To the end of the session: a node that was killed wants its port again."""
+"""To the end of the test module or the process: a node that was killed wants its port again."""
 
 
 def free_ports(count: int, *, in_a_row: bool = False, beside: tuple[int, ...] = ()) -> list[int]:
-    """Ports that are free, and nobody else's as long as the tests run."""
+    """Ports that are free, and nobody else's for as long as they are `RESERVED`."""
     RESERVED.append(Reservation(count, in_a_row=in_a_row, beside=beside))
     return RESERVED[-1].ports
 

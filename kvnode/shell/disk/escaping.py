@@ -6,7 +6,7 @@ all in one commit. Never: does that twice, or to a directory that was made with 
 
 from __future__ import annotations
 
-import select
+import selectors
 import sys
 
 from kvnode.core.values.store import GONE, Aside, Unreadable
@@ -45,6 +45,8 @@ def escape_keys(engine: Engine) -> bool:
         | {stored_key(0, k): v for k, v in registers.items()},
     )
     engine.submit(1, writes, aside)
-    while engine.durable() < 1:
-        select.select([engine], [], [], 1.0)
+    with selectors.DefaultSelector() as selector:
+        selector.register(engine, selectors.EVENT_READ)
+        while engine.durable() < 1:
+            selector.select(1.0)
     return True
