@@ -260,16 +260,18 @@ def test_the_anchor_stays_until_a_page_that_the_first_owner_lacks_is_gone(
     monkeypatch, rows_at_once
 ):
     monkeypatch.setattr(config, "SCAN_ROWS_MAX", rows_at_once)
+    monkeypatch.setattr(config, "COLLECT_FULL_PASS_MS", 20_000)
     world = with_queue()
     world.run(5_000)
     anchor, *_, last = pages(world)
-    first, second, _ = world.owners(anchor)
+    first = world.owners(anchor)[0]
     world.disk(first).write_registers({last: b""})
     ask(world, "n1", "DEL q")
     world.run(6_000)
     assert pages(world) == [anchor, last]
+    assert world.node(first).local.counters["page_collections_interrupted"] == 1
 
-    world.disk(first).write_registers({last: world.disk(second).kept_registers[last]})
+    world.run(config.COLLECT_FULL_PASS_MS)
     assert await_collection(world) == []
 
 

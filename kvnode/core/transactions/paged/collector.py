@@ -71,6 +71,8 @@ class PageCollector:
         self._next_full_pass: Millis = 0
         self._swept: dict[bytes, int] = {}
         """Id -> the `abandoned` of its head, when this node last deleted all that it did not reach."""
+        self._postponed: set[bytes] = set()
+        """The ids of which only other owners have pages left. They wait for the next full pass."""
 
     def on_tick(self, now: Millis) -> None:
         """Begin a pass, if it is time and there are pages."""
@@ -95,12 +97,15 @@ class PageCollector:
         full = local.now >= self._next_full_pass
         if full:
             self._swept.clear()
+            self._postponed.clear()
             self._next_full_pass = local.now + config.COLLECT_FULL_PASS_MS
         try:
             while collection := self._first_id(span):
                 span = KeySpan(_pages_of(collection).high, span.high)
                 seen += 1
-                if self._may_have_garbage(collection, full=full):
+                if collection not in self._postponed and self._may_have_garbage(
+                    collection, full=full
+                ):
                     try:
                         yield from self._collect(collection)
                     except Interrupted:
@@ -199,6 +204,8 @@ class PageCollector:
         local.members.ask(inquiry)
         yield answered
         if not routes.poll(partition).suffice(empty(inquiry)):
+            for answer in inquiry.answers.values():
+                self._postponed.update(split_page_key(key)[0] for key in answer.rows)
             raise Interrupted
         return span.nearest(*[inquiry.answers[node].end for node in empty(inquiry)])
 
