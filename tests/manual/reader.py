@@ -20,6 +20,7 @@ import pytest
 from kvctl import Client
 from kvctl.cli.line.parser import parse_line
 from kvctl.client.errors import KvError
+from kvctl.local.reserve import Reservation
 from kvctl.local.spec import DOOR_PORTS
 from tests.conftest import Kvctl, Ran, eventually
 from tests.harness.kvctl.terminal import Terminal
@@ -74,8 +75,8 @@ class Reader:
                 pytest.skip(f"{tool} is not installed")
         self.kvctl = kvctl
         self.names: dict[str, object] = {}
-        beside = DOOR_PORTS
-        self.first = [free_ports(9, in_a_row=True, beside=beside)[0] for _ in range(2)]
+        self._reserved = [Reservation(9, in_a_row=True, beside=DOOR_PORTS) for _ in range(2)]
+        self.first = [reserved.ports[0] for reserved in self._reserved]
         monkeypatch.chdir(kvctl.home.parent)
         monkeypatch.setenv("KVCTL_HOME", str(kvctl.home))
         for name in ("KVCTL_CONNECT", "KVCTL_KEY"):
@@ -107,6 +108,8 @@ class Reader:
         for value in self.names.values():
             if isinstance(value, Client):
                 value.close()
+        for reserved in self._reserved:
+            reserved.close()
 
     def _here(self, text: str) -> str:
         """The example with this test's ports and directories."""
