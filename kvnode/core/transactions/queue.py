@@ -336,7 +336,11 @@ def _join(pending: Pending, batches: list[NextBatch], batch_of: dict[bytes, Next
 def _to_repeat(
     commit: BatchCommit, members: list[Pending], result: Reply | Failed
 ) -> list[Pending]:
-    """Those of a failed batch that may not have failed alone, in the order in which they run again."""
+    """Those of a failed batch that may not have failed alone, in the order in which they run again.
+
+    They never form the same batch again: one that fails at once would be repeated without end, as
+    the clock stands still during a turn.
+    """
     failed_keys = commit.planner.failed_keys
     innocent = [each for each in members if failed_keys.isdisjoint(each.request.keys)]
     if 0 < len(innocent) < len(members):
@@ -348,7 +352,8 @@ def _to_repeat(
         for each in members:
             each.batch_max = len(members) // 2
         return members
-    return [each for each in members if each.timeout > 1.5 * commit.allowed_ms]
+    longer_ms = 1.5 * commit.allowed_ms
+    return [each for each in members if min(each.timeout, each.deadline - commit.began) > longer_ms]
 
 
 def _raise(bug: Exception) -> None:

@@ -3,9 +3,12 @@
 from itertools import count
 
 import pytest
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions.paged.reader import PageReader
+from kvnode.core.transactions.queue import CommitQueue
+from kvnode.protocol.messages import Error
 from kvnode.sim.judge.redis import NO_REPLY, ErrorReply
 from kvnode.sim.world.world import World
 from tests.harness.cases import later
@@ -403,3 +406,37 @@ def test_a_node_that_owns_no_key_meets_a_large_collection(large):
         assert ask(world, stranger, f"SMOVE {large} {small} member:{moved}") == 1
         assert ask(world, owners[1], f"SCARD {large}") == 3_000 - moved
         assert ask(world, owners[1], f"SCARD {small}") == moved
+
+
+@pytest.mark.parametrize("keys", [(b"a",), (b"a", b"b")])
+@pytest.mark.parametrize("left_ms", [(100, 100), (100, 2_000), (100, 400, 2_000)])
+def test_a_late_batch_that_fails_at_once_is_not_repeated_without_end(monkeypatch, keys, left_ms):
+    world = started(3)
+    world.crash("n2")
+    world.crash("n3")
+    world.run(10_000)
+    answers, batches = [], count()
+    begin = CommitQueue._begin
+
+    def begin_counted(queue, members):
+        assert next(batches) < len(left_ms)
+        begin(queue, members)
+
+    def add_late(queue, pending):
+        now = queue.local.now
+        queue._begin(
+            [
+                replace(pending, answer=answers.append, timeout=2_000, deadline=now + ms)
+                for ms in left_ms
+            ]
+        )
+
+    monkeypatch.setattr(CommitQueue, "_begin", begin_counted)
+    monkeypatch.setattr(CommitQueue, "add", add_late)
+    script = b"for _, key in ipairs(KEYS) do redis.call('incr', key) end"
+    world.node("n1").door.connect().send(
+        [(b"EVAL", script, b"%d" % len(keys), *keys)], lambda _: None
+    )
+    world.run_until(lambda: len(answers) == len(left_ms))
+
+    assert {(each.error, each.maybe_applied) for each in answers} == {(Error.UNAVAILABLE, False)}
