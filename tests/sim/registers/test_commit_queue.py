@@ -409,7 +409,7 @@ def test_a_node_that_owns_no_key_meets_a_large_collection(large):
 
 
 @pytest.mark.parametrize("keys", [(b"a",), (b"a", b"b")])
-@pytest.mark.parametrize("left_ms", [(100, 100), (100, 2_000), (100, 400, 2_000)])
+@pytest.mark.parametrize("left_ms", [(0.5, 0.5), (100, 100), (100, 2_000), (100, 400, 2_000)])
 def test_a_late_batch_that_fails_at_once_is_not_repeated_without_end(monkeypatch, keys, left_ms):
     world = started(3)
     world.crash("n2")
@@ -439,4 +439,6 @@ def test_a_late_batch_that_fails_at_once_is_not_repeated_without_end(monkeypatch
     )
     world.run_until(lambda: len(answers) == len(left_ms))
 
-    assert {(each.error, each.maybe_applied) for each in answers} == {(Error.UNAVAILABLE, False)}
+    # With less than a millisecond left no lock is asked for, so that batch fails within the turn.
+    error = Error.OVERLOADED if len(keys) > 1 and left_ms[0] < 1 else Error.UNAVAILABLE
+    assert {(each.error, each.maybe_applied) for each in answers} == {(error, False)}
