@@ -59,7 +59,7 @@ from kvnode.protocol.types import (
 )
 
 
-class StepVotes(Struct, gc=False):
+class StepVotes(Struct):
     """The owners' answers to one step."""
 
     rid: int
@@ -406,6 +406,7 @@ class StagedCommit:
         proposer = self._proposer
         for tally in self._tallies:
             del self._staging.tallies[tally.rid]
+        self._tallies.clear()  # they refer to this commit, whose values would wait for the collector
         for key in self._reserved:
             del proposer.reserved[key]
         if proposer.open_prepares.yielding:
