@@ -1,6 +1,6 @@
-"""Finished requests leave no objects behind.
+"""Finished requests leave no objects behind, not even for the garbage collector.
 
-The garbage collector never frees a cycle through a struct with `gc=False`, and does not list such structs.
+The collector never frees a cycle through a struct with `gc=False`, and does not list such structs.
 But each instance refers to its class, so the references to a class count them.
 """
 
@@ -26,8 +26,14 @@ JOB = [
 ]
 
 
+@pytest.fixture(autouse=True)
+def without_the_collector():
+    gc.disable()
+    yield
+    gc.enable()
+
+
 def instances():
-    gc.collect()
     return Counter(
         {
             f"{name}.{each.__name__}": sys.getrefcount(each)
