@@ -28,7 +28,8 @@ def speaking(request, kvctl):
     started, protocol = kvctl.up(3, "--fronts", "-o", "json").json, request.param
     if protocol == "native":
         with Client(started["connect"], 30, key="") as kv:
-            yield protocol, kv.exists, lambda key: kv.put(key, b"secret")
+            # Without `via` a slow put is hedged, and both coordinators log it.
+            yield protocol, kv.exists, lambda key: kv.put(key, b"secret", via="n1")
     elif protocol == "redis":
         with redis.Redis("127.0.0.1", port_of(kvctl, protocol), db=2) as kv:
             yield protocol, kv.get, lambda key: kv.set(key, b"secret")
