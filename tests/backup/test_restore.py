@@ -5,6 +5,7 @@ from __future__ import annotations
 from io import BytesIO
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.backup.file import BackupReader
 from kvctl.backup.restore import plan_restore, restore
@@ -19,8 +20,8 @@ from kvnode.protocol.backup.restores import (
     EndRestore,
     RestoreRows,
 )
-from kvnode.protocol.messages import Written
-from kvnode.protocol.types import pack_meta
+from kvnode.protocol.messages import Error, Put, Written
+from kvnode.protocol.types import DEFAULT, STRONG, pack_meta
 from tests.backup.simulated import SimMembers, back_up, load, values_of
 from tests.harness.sim.dialogue import ask
 from tests.harness.sim.guarding import world_of
@@ -184,6 +185,34 @@ def test_a_key_that_is_written_by_way_of_a_new_disk_meanwhile_stops_it() -> None
 
     with pytest.raises(Refused, match="a client has written b'k18' since the restore began"):
         load(world, ENTRIES)
+
+
+@pytest.mark.parametrize("written", [None, b"old"])
+@pytest.mark.parametrize(("restart", "skew"), [(False, 0), (True, 0), (False, 30_000)])
+def test_a_write_from_before_a_restore_is_not_made_again_after_it(written, restart, skew) -> None:
+    world = world_of(3)
+    world.wall_skew("n3", skew)
+
+    def named():
+        number = world.node("n1").local.wall << 16
+        return Put(1, b"k04", written, DEFAULT, STRONG, 2_000, author=7, number=number)
+
+    put = named()
+    assert isinstance(world.ask("n1", put), Written)
+    ask(world, "n1", "DEL k04")
+    world.run(100)
+    load(world, ENTRIES)
+    if restart:
+        world.crash("n2")
+        world.restart("n2")
+    world.run(1_000)
+    assert ask(world, "n1", "INCR k04") == [5]
+
+    again = world.ask("n2", replace(put, rid=2, retry=True))
+
+    assert ask(world, "n1", "GET k04") == [b"5"]
+    assert again.error == Error.INDETERMINATE and "restored" in again.message
+    assert isinstance(world.ask("n2", replace(named(), rid=3, retry=True)), Written)
 
 
 def test_after_an_interruption_nothing_is_served_and_the_same_call_goes_on() -> None:

@@ -3,7 +3,7 @@
 Promises: from the beginning of a restore to its end the node serves no client, whatever restarts come
 between. A block is noted once all its rows are durable. Every owner makes the same versions of a key, however
 often it is sent. Never: begins on a node that has live keys.
-Input: AskRestore, BeginRestore, RestoreRows, RestoreBlock, EndRestore.
+Input: AskRestore, BeginRestore, RestoreRows, RestoreBlock, EndRestore, ticks.
 
 No round of consensus chooses a restored register. None is needed: all owners accept the same value,
 and nobody proposes another one before they have. The versions are dated by the restore, so they stand
@@ -42,7 +42,15 @@ from kvnode.protocol.backup.restores import (
 from kvnode.protocol.messages import Done, Error, Failed
 from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.ring import SLOTS, hash_slot
-from kvnode.protocol.types import Ballot, ClientId, Version, decode_record, encode_record
+from kvnode.protocol.types import (
+    Ballot,
+    ClientId,
+    Millis,
+    Version,
+    decode_record,
+    encode_record,
+    time_to_wall,
+)
 
 RESTORE = "restore"
 """The name of the fact that keeps the progress, and of the reason for which clients are refused."""
@@ -248,6 +256,12 @@ class Restorer:
             self._local.event("backup", f"a restore has ended after {progress.blocks} blocks")
         self._outbox.ack(client, Done(ask.rid, 0))
 
+    def on_tick(self, now: Millis) -> None:
+        """Keep the time of the restore in the past: it is of the fastest clock, and new writes are not."""
+        standing = self._local.standing
+        if time_to_wall(standing.restored_at) > self._local.cluster_wall:
+            standing.restored_at = self._local.cluster_wall << 16
+
     def _note(self, progress: RestoreProgress) -> None:
         self._progress = progress
         self._outbox.note(RESTORE, msgspec.msgpack.encode(progress))
@@ -256,6 +270,7 @@ class Restorer:
     def _refuse_clients(self) -> None:
         standing = self._local.standing
         standing.restoring = self._progress is not None and not self._progress.finished
+        standing.restored_at = self._progress.time if self._progress else 0
         standing.refuse(RESTORE, UNFINISHED if standing.restoring else "")
 
     def _refuse(self, client: ClientId, rid: int, why: str) -> None:

@@ -5,6 +5,7 @@ Never: sends anything.
 
     fenced              carry the value on, and refuse               `writeids.py`
     made already        carry the value on, and answer as then       `choice.py`
+    older than restore  the outcome is unknown, unless this is a first attempt
     an eventual key     carry it on, and follow that mode            `state/modes.py`
     locked              carry it on, and wait                        `intents.py`
     condition fails     carry it on, fence a retry, and refuse       `rules.py`
@@ -81,6 +82,9 @@ def proposal_for(local: Local, one: Round, current: Record) -> Record | Refusal:
             return Refusal(Error.INDETERMINATE, choice.unknown)
         if choice.made:
             return _made(one, ask, current, choice)
+        if not first and _predates_restore(local, one, ask):
+            text = "a backup was restored meanwhile, so nobody knows whether this write was made"
+            return Refusal(Error.INDETERMINATE, text)
     if one.newest and meets_eventual_key(one, current):
         one.outcome = Redirected()
         return current or (MISSING,)  # once this is chosen, no earlier proposal can be
@@ -95,6 +99,12 @@ def proposal_for(local: Local, one: Round, current: Record) -> Record | Refusal:
         if ask.hedge_at and _may_be_made_in_eventual(local, ask):
             return Refusal(Error.REFUSED, LATE_FOR_STRONG)
     return _next(local, one, ask, current, writes)
+
+
+def _predates_restore(local: Local, one: Round, ask: Put) -> bool:
+    """Whether a restore may have replaced the register that listed this write."""
+    number = ask.number if ask.author else min(one.proposals).time
+    return number < local.standing.restored_at
 
 
 def _conflict(

@@ -31,6 +31,7 @@ class Standing:
         "recovering",
         "refilling",
         "refusal",
+        "restored_at",
         "restoring",
         "staged_until",
         "starting",
@@ -68,6 +69,8 @@ class Standing:
         not become whole there, and a taker neither copies, votes nor counts."""
         self.restoring = False
         """Whether a backup is being restored. Then `refusal` says so, too."""
+        self.restored_at = 0
+        """The time of the last restore. Its registers list no ids of earlier writes."""
         self.starting = False
         """Whether it has restarted, and not met a majority of the owners yet (`core/admission/starting.py`)."""
         self.staged_until = 0.0
