@@ -23,13 +23,12 @@ WORKERS ?= 3
 
 # Long runs, which are left to test-sim and test-live.
 SIMULATED := $(addprefix tests/sim/,seeds healing registers topology disks judge requests) tests/tables/test_faults.py
-LIVE := tests/live tests/net tests/manual/test_tutorial.py tests/manual/test_tours.py \
-	tests/console/test_editor.py tests/console/test_monkey.py tests/console/test_diagnosis.py \
-	tests/console/test_elements.py tests/kvctl/cli/test_every_value.py \
-	tests/releases/test_stored.py tests/auth/test_secure_cluster.py \
-	tests/console/test_data.py tests/console/test_hostile.py tests/kvctl/cli/test_formats.py tests/shell/test_disk_faults.py \
-	tests/console/test_live.py tests/console/test_acting.py tests/console/test_browser.py \
-	tests/kvctl/operate/test_local.py tests/kvctl/cli/test_stopping.py
+LIVE := tests/live tests/net tests/auth/test_secure_cluster.py tests/releases/test_stored.py \
+	tests/kvctl/operate/test_local.py tests/tables/test_nodes.py \
+	$(patsubst %,tests/manual/test_%.py,tutorial tours) \
+	$(patsubst %,tests/console/test_%.py,editor monkey diagnosis elements data hostile live acting browser app sampler) \
+	$(patsubst %,tests/kvctl/cli/test_%.py,contract every_value formats stopping copies) \
+	$(patsubst %,tests/shell/test_%.py,disk_faults rebuild sqlite_damage sqlite_leaves sqlite_crashes)
 
 QUICK := $(addprefix tests/,core protocol fronts tables backup kvctl/render test_layers.py \
 	shell/test_engine_model.py console/test_snapshots.py)
