@@ -5,6 +5,7 @@ from __future__ import annotations
 from io import BytesIO
 
 import pytest
+from msgspec import msgpack
 from msgspec.structs import replace
 
 from kvctl.backup.file import BackupReader
@@ -20,8 +21,9 @@ from kvnode.protocol.backup.restores import (
     EndRestore,
     RestoreRows,
 )
-from kvnode.protocol.messages import Error, Put, Written
-from kvnode.protocol.types import DEFAULT, STRONG, pack_meta
+from kvnode.protocol.messages import Error, Get, Put, Written
+from kvnode.protocol.transactions import HOLD
+from kvnode.protocol.types import DEFAULT, STRONG, Intent, pack_meta
 from tests.backup.simulated import SimMembers, back_up, load, values_of
 from tests.harness.sim.dialogue import ask
 from tests.harness.sim.guarding import world_of
@@ -158,6 +160,28 @@ def test_keys_that_transactions_have_locked_are_restored_too() -> None:
 
     assert back_up(world) == ENTRIES
     assert ask(world, "n1", *[f"GET k{n:02d}" for n in range(20)]) == [b"%d" % n for n in range(20)]
+
+
+@pytest.mark.parametrize("restore_ms", [50, 3_000])
+def test_requests_that_wait_for_a_lock_are_refused_when_it_begins(restore_ms) -> None:
+    world = world_of(3)
+    wall = world.node("n1").local.wall
+    intent = msgpack.encode(Intent(id=5, began=wall << 16, first=b"k04", until=1_000))
+    hold = Put(1, b"k04", None, DEFAULT, STRONG, 2_000, function=HOLD, args=(intent, b""))
+    assert isinstance(world.ask("n1", hold), Written)
+    put = Put(901, b"k04", b"x", DEFAULT, STRONG, 2_000, author=7, number=wall << 16)
+    get = Get(902, b"k04", DEFAULT, STRONG, 2_000)
+    calls = [world.clients.call(b"client", "n2", request) for request in (put, get)]
+    world.run(50)
+    assert [call.result for call in calls] == [None, None]
+
+    load(SimMembers(world, at_block(1, lambda: world.run(restore_ms))), ENTRIES)
+
+    for call in calls:
+        failed = world.wait(call).failed
+        assert (failed.error, failed.maybe_applied) == (Error.REFUSED, False)
+        assert "a backup is being restored" in failed.message
+    assert ask(world, "n1", "GET k04") == [b"4"]
 
 
 def test_a_delete_at_the_last_moment_hides_no_restored_key() -> None:

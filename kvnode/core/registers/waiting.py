@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable
 from itertools import repeat
+from math import inf
 
 from kvnode import config
 from kvnode.core.registers.intents import intent_of
@@ -64,10 +65,16 @@ class Waiters:
         return rounds
 
     def on_tick(self, local: Local, settle: Settle) -> None:
-        """Refuse the rounds that are overdue, and have the intents settled that stay too long."""
-        for one in self.overdue(local.now):
+        """Refuse the rounds that are overdue, and have the intents settled that stay too long.
+
+        A restore refuses all of them: once it has dropped the write ids, their outcome is unknown.
+        """
+        until, error, text, hint = local.now, Error.UNAVAILABLE, KEY_LOCKED, "kvctl status"
+        if local.standing.restoring:
+            until, error, text, hint = inf, Error.REFUSED, local.standing.refusal, "kvctl check"
+        for one in self.overdue(until):
             if one.client != ITSELF:
-                refuse(local, one.client, one.ask, Error.UNAVAILABLE, KEY_LOCKED, "kvctl status")
+                refuse(local, one.client, one.ask, error, text, hint)
         for key, intent in self.impatient(local.now).items():
             settle(key, intent, any(_wounds(one, intent) for one in self._rounds.get(key, ())))
 
