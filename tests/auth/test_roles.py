@@ -15,6 +15,7 @@ from kvnode.fronts.memcached import text as memctext
 from kvnode.fronts.memcached.meta import META
 from kvnode.fronts.protocols import COMMAND_ROLES
 from kvnode.fronts.redis.commands import PARENTS, SPECS
+from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.protocol import messages as m
 from kvnode.protocol.backup.restores import BeginRestore, EndRestore, RestoreBlock, RestoreProgress
 from kvnode.protocol.backup.snapshots import OpenSnapshot, ReadSnapshot, ReleaseSnapshot
@@ -170,6 +171,29 @@ def test_a_redis_user_is_refused_exactly_what_is_above_its_role(role: Role) -> N
             due = connection.take()
             refused = due.output.startswith(b"-NOPERM") and not due.questions
             assert refused == (needed((REDIS, name)) > role), line
+
+
+@pytest.mark.parametrize("role", USER_ROLES)
+@pytest.mark.parametrize(
+    ("lines", "errors"),
+    [
+        ([b"CLIENT MAINT_NOTIFICATIONS ON"], {}),
+        ([b"client capa redirect", b"PING"], {}),
+        ([b"MODULE LIST", b"SENTINEL MASTERS"], {}),
+        ([b"MULTI", b"MODULE LIST", b"EXEC"], {"EXECABORT": 1}),
+        ([b"PFADD k 1", b"GET", b"CLIENT PAUSE 1"], {"ERR": 3}),
+    ],
+)
+def test_unknown_commands_and_probes_fare_as_on_an_unsecured_port(role, lines, errors) -> None:
+    secured, unsecured = redis_as(role), RedisConnection(1)
+    assert say(secured, *lines) == say(unsecured, *lines)
+    assert secured.usage.errors == unsecured.usage.errors == errors
+
+
+def test_a_probe_without_a_password_is_an_error() -> None:
+    stranger = redis_as(None)
+    assert say(stranger, b"CLIENT CAPA redirect") == NO_AUTH
+    assert stranger.usage.errors == {"NOAUTH": 1}
 
 
 def test_a_refused_command_spoils_its_transaction() -> None:

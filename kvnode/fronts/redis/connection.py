@@ -298,32 +298,38 @@ class RedisConnection(Connection):
         if isinstance(spec, Problem):
             if command[0].lower() in answers.HTTP:
                 self._closing = True
-                return
-            self._report_unsupported(reported_name(command))
-            self._spoilt = True
-            if is_probe(command):
-                self._refuse_probe(spec)
-                return
-            request: Request = Known(spec)
-        elif spec.handler is Handler.SUBSCRIPTION:
+            else:
+                self._refuse(command, spec)
+            return
+        if spec.handler is Handler.SUBSCRIPTION:
             self._accept_subscribing(spec.name, command[1:])
             return
-        elif self._queue is not None and spec.name not in AT_ONCE:
+        if self._queue is not None and spec.name not in AT_ONCE:
             self._queue.append((spec, command))
-            request = Known(QUEUED)
+            request: Request = Known(QUEUED)
         elif spec.handler is Handler.BLOCKING:
             request = self._blocking(spec, command, waits=True)
         else:
             request = self._request(spec, command)
         if type(request) is Known and type(request.reply) is Problem and request.reply.unread:
-            request = Then(request, partial(self._bar, self._stored_keys(command)))
+            request = self._refused_read(command, request.reply)
         # After the command, because HELLO answers in the version that it has chosen.
-        executes = isinstance(spec, Spec) and spec.name == "exec"
-        self._pipeline.add(request, self._packer(executes=executes))
+        self._pipeline.add(request, self._packer(executes=spec.name == "exec"))
 
-    def _refuse_probe(self, problem: Problem) -> None:
+    def _refuse(self, command: Command, problem: Problem) -> None:
+        """Answer a command that is not accepted. It spoils an open transaction."""
+        self._report_unsupported(reported_name(command))
+        self._spoilt = True
         packer = self._packer()
-        self._pipeline.add(Known(problem), lambda reply: ProbeRefusal(packer(reply)))
+        if is_probe(command):
+            self._pipeline.add(Known(problem), lambda reply: ProbeRefusal(packer(reply)))
+        elif problem.unread:
+            self._pipeline.add(self._refused_read(command, problem), packer)
+        else:
+            self._pipeline.add(Known(problem), packer)
+
+    def _refused_read(self, command: Command, problem: Problem) -> Request:
+        return Then(Known(problem), partial(self._bar, self._stored_keys(command)))
 
     def _stored_keys(self, command: Command) -> list[bytes]:
         spec = look_up(command)

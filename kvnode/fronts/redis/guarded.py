@@ -24,7 +24,6 @@ from kvnode.fronts.redis.resp import Command
 from kvnode.fronts.redis.scopes import command_in_scope, without_keyspace
 from kvnode.fronts.redis.scripts.requests import with_channels
 from kvnode.fronts.redis.table import SPECS
-from kvnode.fronts.redis.unsupported import reported_name
 
 COMMAND_ROLES = {name: Role[spec.role.upper()] for name, spec in SPECS.items()}
 """A subcommand stands behind its command and a bar."""
@@ -89,9 +88,11 @@ class GuardedRedis(RedisConnection, Guarded):
             if problem is None:
                 limited = self.login.scope is not None and command[0].lower() == b"info"
                 super()._accept_all([without_keyspace(command) if limited else command])
-            else:
+            elif problem is NO_AUTH:  # what a stranger sends is not reported
                 self._spoilt = True
                 self._pipeline.add(Known(problem), self._packer())
+            else:
+                self._refuse(command, problem)
             if self._closing:
                 break
         return None
@@ -106,7 +107,6 @@ class GuardedRedis(RedisConnection, Guarded):
             return NO_AUTH
         spec = look_up(command)
         if not isinstance(spec, Spec):
-            self._report_unsupported(reported_name(command))
             return spec
         if self.login.permits(spec.name, partial(command_in_scope, spec, command, self.db)):
             return None
