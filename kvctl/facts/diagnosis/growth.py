@@ -174,10 +174,10 @@ def _backlog(timeline: Timeline, episode: Episode, key: bytes) -> Incident:
     return Incident(
         episode=episode,
         subjects=(key_name(key),),
-        sentence=f"the queue {key_name(key)} only {episode.tense('grows', 'grew')}, "
+        sentence=f"the queue {key_name(key)} {episode.tense('keeps', 'kept')} growing, "
         f"by {per_minute:,} elements a minute",
         evidence=(Evidence(text, "backlog", "", plot[: len(episode.nodes)]),),
         effect="its jobs wait longer and longer",
-        next="start its workers, or add some; kvctl queues shows how fast they are",
+        next="add workers, or start them if none run; kvctl queues shows rates and lags",
         harmless=True,
     )
