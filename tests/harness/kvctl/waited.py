@@ -9,7 +9,8 @@ from __future__ import annotations
 import selectors
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -50,3 +51,17 @@ def count_waits_only(monkeypatch: pytest.MonkeyPatch) -> None:
         (zmq.Poller, "poll", 0.001),
     ):
         monkeypatch.setattr(owner, name, counted(getattr(owner, name), unit_s))
+
+
+@contextmanager
+def takes_between(least_s: float, most_s: float) -> Iterator[None]:
+    """Check the duration of a block, after `count_waits_only`.
+
+    The client's deadlines run in real time, so a stall of the machine shortens its waits. The lower
+    bound is therefore in real time, and only the upper one counts waits.
+    """
+    real, waited = time.perf_counter(), time.monotonic()
+    yield
+    real, waited = time.perf_counter() - real, time.monotonic() - waited
+    assert real > least_s, f"it ended after {real:.3f} s"
+    assert waited < most_s, f"it waited for {waited:.3f} s"

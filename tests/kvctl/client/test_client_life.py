@@ -20,7 +20,7 @@ from kvctl.client.items import Item
 from kvctl.client.pool import shared_author
 from tests.conftest import eventually
 from tests.harness.kvctl.smallnode import SmallNode
-from tests.harness.kvctl.waited import count_waits_only
+from tests.harness.kvctl.waited import count_waits_only, takes_between
 
 CALLS: dict[str, Callable[[Any], Any]] = {
     "get": lambda kv: kv.get("k"),
@@ -119,22 +119,20 @@ def test_no_call_outlives_its_timeout(
     """The node is there, and says nothing."""
     count_waits_only(monkeypatch)
     node.mute = True
-    with Client(node.address, timeout=0.2) as kv:
-        begun = time.monotonic()
+    with Client(node.address, timeout=0.2) as kv, takes_between(0.15, 0.5):
         try:
             assert all(isinstance(each, Indeterminate) for each in errors_of(done(kv, name)))
         except Indeterminate:
             pass
-        assert 0.15 < time.monotonic() - begun < 0.5
 
     async def later() -> None:
         async with AsyncClient(node.address, timeout=0.2) as kv:
-            begun = time.monotonic()
-            try:
-                assert all(isinstance(each, KvError) for each in errors_of(await awaited(kv, name)))
-            except Indeterminate:
-                pass
-            assert 0.15 < time.monotonic() - begun < 0.5
+            with takes_between(0.15, 0.5):
+                try:
+                    errors = errors_of(await awaited(kv, name))
+                    assert all(isinstance(each, KvError) for each in errors)
+                except Indeterminate:
+                    pass
 
     asyncio.run(later())
 
