@@ -45,8 +45,8 @@ test-sim: setup  ## run the long stories and seeds of the simulator
 test-live: setup  ## break and change clusters of real nodes
 	$(PYTEST) -n $(WORKERS) $(LIVE)
 
-# Everything, more seeds, and the invariants after every simulated turn: half an hour to an hour.
-test-all: setup  ## run every case and more seeds: up to an hour
+# Everything, more seeds, and the invariants after every simulated turn: one to two hours.
+test-all: setup  ## run every case and more seeds: one to two hours
 	TEST_ALL=1 KVSIM_SEEDS=1..125 KVSIM_STRONG=1..50 KVSIM_REAPING=4..6 BABBLE=1..6 $(PYTEST) -n $(WORKERS) --timeout 900
 
 # A minute of the cases that only test-all runs, drawn from the commit's hash (or FOR=TEXT).
