@@ -30,6 +30,8 @@ class Effect(Struct, frozen=True, kw_only=True):
     """It needs a terminal of its own, or runs until Ctrl-C. `--watch` and `--follow` imply this."""
     result: str = ""
     """What has happened after a success. `{0}` is the first argument."""
+    omitted: str = ""
+    """What the texts say in place of a last argument that was left out."""
     reports: bool = False
     """It is run for its output, although it changes something."""
 
@@ -118,7 +120,7 @@ class Invocation(Struct, frozen=True, kw_only=True):
             f"each of {', '.join(words)}" if len(words) > 1 else "".join(words)
             for words in (first, *others)
         ]
-        return template.format(*texts, **named)
+        return template.format(*texts, self.effect.omitted, **named)
 
     @property
     def confirmation_word(self) -> str:

@@ -191,6 +191,12 @@ def size(count: int) -> str:
     return f"{value:.1f} TB"
 
 
+def natural_key(name: str) -> tuple[list[str | int], str]:
+    """A sort key that orders names as people do: n2 before n10."""
+    parts = re.split(r"([0-9]{1,18})", name)
+    return [int(part) if index % 2 else part for index, part in enumerate(parts)], name
+
+
 def tally(count: int, thing: str) -> str:
     """How many there are of something, as people say it: 1 key, 2,400 keys."""
     return f"{count:,} {thing}{'s' * (count != 1)}"

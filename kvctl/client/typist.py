@@ -6,6 +6,7 @@ took them. Two commands at the same time never give two writes one name. Never: 
 the file cannot be kept, each command is an author of its own.
 
     $KVCTL_HOME/author      a random id, and the number of the last write
+    $KVCTL_HOME/authors/    the same for each name of `--as`
 
 A copy of the file is another author: the id is mixed with the host and the inode. Clones of a whole
 machine may share even those, so the low bits of each number are random.

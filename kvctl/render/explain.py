@@ -15,11 +15,12 @@ from typing import TypeAlias
 
 import msgspec
 
-from kvctl.output import Object, Table, View, key_fields, show, text_or_base64, utc
+from kvctl.output import Object, Table, View, key_fields, natural_key, show, text_or_base64, utc
 from kvctl.render.collections import readable
 from kvctl.render.dots import LEGEND, Dot, DotNames, dots_in, seen_by
 from kvctl.render.keys import dot_json
 from kvctl.render.register import (
+    ANSWERED,
     ballot_names,
     is_register,
     register_json,
@@ -41,10 +42,19 @@ Records: TypeAlias = Mapping[NodeId, Record | None]
 """The record of each node, decoded. None if what it sent is no record."""
 
 
+def combined(sides: Sequence[m.Explained]) -> m.Explained:
+    """One answer from those of several nodes: each owner's copy, whoever could reach it."""
+    copies = {r.node: r for side in sides for r in side.replicas if r.state in ANSWERED}
+    hints = {hint.node: hint for side in sides for hint in side.hints}
+    replicas = tuple(copies.get(replica.node, replica) for replica in sides[0].replicas)
+    return msgspec.structs.replace(sides[0], replicas=replicas, hints=tuple(hints.values()))
+
+
 def explain_view(
-    key: bytes, told: m.Explained, q: int, wall_ms: int, earlier: Sequence[Dot] = ()
+    key: bytes, sides: Sequence[m.Explained], q: int, wall_ms: int, earlier: Sequence[Dot] = ()
 ) -> View:
     """The view of `explain` at this time, in wall milliseconds."""
+    told = combined(sides)
     records = {r.node: record_of(r) for r in told.replicas}
     replicas: list[Object] = [
         {
@@ -92,7 +102,7 @@ def explain_view(
         data=data,
         table=table,
         lines=replicas,
-        text="\n".join(_picture(key, told, q, records, wall_ms, earlier)),
+        text="\n".join(_picture(key, sides, q, records, wall_ms, earlier)),
     )
 
 
@@ -135,6 +145,38 @@ def replaced(record: Record) -> Record:
     return echoes(record)
 
 
+def replaced_across_split(sides: Sequence[m.Explained], coordinator: NodeId) -> str:
+    """A notice if the latest write through `coordinator` replaces a value that it could not reach,
+    only because both have the same writer. Otherwise it is empty.
+    """
+    if len(_by_reach(sides)) < 2:
+        return ""
+    everywhere = combined(sides)
+    records = _answering((*everywhere.replicas, *everywhere.hints))
+    near = records.get(coordinator, ())
+    merged: Record = reduce(merge, records.values(), ())
+    latest = max(near, key=lambda version: version.time, default=None)
+    for version in replaced(merged):
+        same_writer = latest is not None and version.author == latest.author
+        if same_writer and version not in near and version.value is not None:
+            holders = ", ".join(show(node) for node in records if version in records[node])
+            return (
+                f"This replaces {version_text(version)} on {holders}, across the network partition, "
+                "because the same writer wrote both.\n"
+                "To make siblings, write as another person: add --as NAME."
+            )
+    return ""
+
+
+def _by_reach(sides: Sequence[m.Explained]) -> dict[tuple[NodeId, ...], m.Explained]:
+    """One answer for each set of owners and holders of hints that some node can reach."""
+    found = {}
+    for side in sides:
+        reached = {state.node for state in (*side.replicas, *side.hints) if state.state in ANSWERED}
+        found[tuple(sorted(reached, key=natural_key))] = side
+    return found
+
+
 def _versions_json(record: Record, wall_ms: int) -> list[Object]:
     over = replaced(record)
     return [{**version_json(v, wall_ms), "replaced": v in over} for v in record]
@@ -173,9 +215,15 @@ def _short(text: str, most: int = 60) -> str:
 
 
 def _picture(
-    key: bytes, told: m.Explained, q: int, records: Records, wall_ms: int, earlier: Sequence[Dot]
+    key: bytes,
+    sides: Sequence[m.Explained],
+    q: int,
+    records: Records,
+    wall_ms: int,
+    earlier: Sequence[Dot],
 ) -> Iterator[str]:
     """The ring, the owners with their versions, the hints, and what a read would return."""
+    told = combined(sides)
     names, ballots = dot_names(told, earlier), ballot_names(told)
     at = min(told.slot * WIDTH // SLOTS, WIDTH - 1)
     yield (
@@ -208,12 +256,16 @@ def _picture(
     if any(records.values()):
         yield f"({LEGEND})"
     yield ""
-    if is_register(told):
-        yield from register_read(told)
-        return
-    yield "a read would return now:"
-    for r in range(1, len(told.owners) + 1):
-        yield f"  R={r}  {_returns(told, r, wall_ms)}"
+    distinct = _by_reach(sides)
+    for reached, side in distinct.items():
+        if len(distinct) > 1:
+            yield f"on the side of {', '.join(map(show, reached))},"
+        if is_register(told):
+            yield from register_read(side)
+            continue
+        yield "a read would return now:"
+        for r in range(1, len(told.owners) + 1):
+            yield f"  R={r}  {_returns(side, r, wall_ms)}"
 
 
 def dot_names(told: m.Explained, earlier: Sequence[Dot] = ()) -> DotNames:

@@ -14,7 +14,8 @@ from msgspec import Struct
 from kvctl.facts.faults import Told, in_force
 from kvctl.facts.health import span
 from kvctl.local import faultlog
-from kvctl.output import Object, Table, View, show, utc
+from kvctl.operate.lostwrites import KEYS, TTL_S, LossPlan
+from kvctl.output import Object, Table, View, show, suggest, utc
 from kvnode.protocol import faults as inside
 from kvnode.protocol.faults import Fault
 
@@ -119,6 +120,28 @@ def faults_view(command: str, faults: Sequence[Listed], wall_ms: int) -> View:
     columns = ("ID", "TARGET", "KIND", "SINCE", "LEFT", "STATE", "VALUE")
     table = Table(columns, rows, below=("no faults are in force",) * (not rows))
     return View(command, {"faults": objects, "count": len(objects)}, table, objects)
+
+
+def lost_writes_view(plan: LossPlan, lost: Sequence[bytes]) -> View:
+    """The view of `fault lose-writes`."""
+    data: Object = {
+        "node": plan.node,
+        "partition": plan.partition,
+        "db": plan.db,
+        "prefix": plan.prefix,
+        "written": KEYS,
+        "lost": [key.decode() for key in lost],
+        "ttl_s": TTL_S,
+    }
+    row = (plan.node, plan.partition, KEYS, len(lost), plan.db, plan.prefix)
+    columns = ("NODE", "PARTITION", "WRITTEN", "LOST", "DB", "PREFIX")
+    brief = (
+        f"{show(plan.node)} missed {len(lost)} of {KEYS:,} new keys in partition {plan.partition}, "
+        "and no node keeps a hint.\n"
+        f"See how Merkle repair finds them: {suggest('kvctl explain --partition {}', plan.partition)}"
+    )
+    table = Table(columns, (tuple(show(str(cell)) for cell in row),))
+    return View("fault.lose-writes", data, table, brief=brief)
 
 
 def _left_s(fault: Listed, wall_ms: int) -> float | None:

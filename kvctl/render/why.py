@@ -13,13 +13,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from textwrap import wrap
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from kvctl.facts.health import span
 from kvctl.output import Object, Table, View, cells, key_fields, show, suggest, tally, utc, word
 from kvctl.render.collections import quoted, readable
 from kvctl.render.dots import LEGEND, Dot, DotNames, by_time, dot_of, dots_in, seen_by
 from kvctl.render.explain import (
+    combined,
     hints_of,
     read_results,
     record_of,
@@ -58,14 +58,6 @@ class Reason(Struct, frozen=True):
     topic: str
     text: str
     evidence: tuple[str, ...] = ()
-
-
-def combined(sides: Sequence[Explained]) -> Explained:
-    """One answer from those of several nodes: each owner's copy, whoever could reach it."""
-    copies = {r.node: r for side in sides for r in side.replicas if r.state in ANSWERED}
-    hints = {hint.node: hint for side in sides for hint in side.hints}
-    replicas = tuple(copies.get(replica.node, replica) for replica in sides[0].replicas)
-    return replace(sides[0], replicas=replicas, hints=tuple(hints.values()))
 
 
 class KeyHistory:

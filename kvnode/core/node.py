@@ -169,6 +169,7 @@ class Node:
             settle_rows=lambda *page: self._reception.transactions.send_settled(*page),
             to_strong=lambda *request: self._reception.keyspace.to_strong(*request),
             again=lambda client, ask: self._rerouting.again(client, ask),
+            faults=lambda: self.fault_desk.faults,
         )
         self._reader, self._writer = requesting.reader, requesting.writer
         self._write_back, self._forwarder = requesting.write_back, requesting.forwarder
@@ -564,6 +565,7 @@ class Node:
             self.receive(sender, (request,))
 
     def _on_faults(self) -> None:
+        self._requesting.replica.on_faults()
         for service in self.services:
             service.on_faults()
 

@@ -41,6 +41,8 @@ LAG, THROTTLE = OF_TABLES = "lag", "throttle"
 """Kinds that only DynamoDB clients meet (`fronts/dynamodb`). Scenarios have no such clients."""
 NEARLY_FULL_DISK = "nearly-full-disk"
 """The node acts as with less than half of its headroom free. Only `kvctl.testing` orders it."""
+LOSE_WRITES = "lose-writes"
+"""The node acknowledges and discards replicated puts of the keys that have the fault's `lost_marker`."""
 
 NodeNames = Annotated[tuple[NodeId, ...], Meta(max_length=config.MEMBERS_MAX)]
 
@@ -129,6 +131,11 @@ class FaultList(Wire, frozen=True, tag=29):
 FaultOrder = SetFault | HealFault | ListFaults
 
 
+def lost_marker(fault: Fault) -> bytes:
+    """The text in each key whose writes a fault of kind `LOSE_WRITES` discards."""
+    return f"{LOSE_WRITES}:{fault.id}:lost:".encode()
+
+
 NEVER_USED = 0xC1
 """The one byte that has no meaning in msgpack."""
 
@@ -151,7 +158,7 @@ def spoilt(frame: bytes | bytearray, start: int, rng: Random) -> bytes:
 
 def problem_of(fault: Fault, members: Collection[str]) -> str:
     """Why there can be no such fault, as a sentence; empty when there can."""
-    if fault.kind not in (*KINDS, *OF_TABLES, NEARLY_FULL_DISK):
+    if fault.kind not in (*KINDS, *OF_TABLES, NEARLY_FULL_DISK, LOSE_WRITES):
         return f"there is no fault {fault.kind!r}: {', '.join(KINDS + OF_TABLES)}"
     strangers = [node for node in (*fault.nodes, *fault.peers) if node not in members]
     if strangers:

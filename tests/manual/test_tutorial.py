@@ -45,7 +45,7 @@ SHOWN = {
     "kvctl fault partition n1,n2 n3,n4,n5 --for 1m": "partition .* ACTIVE",
     "kvctl events --since 1m": "n1,n2 lost sight of n3,n4,n5",
     "kvctl put note left --via n1": r"ok +acked 2 of 3",
-    "KVCTL_HOME=/tmp/bob kvctl put note right --via n4 --connect 127.0.0.1:7001": r"ok +acked",
+    "kvctl put note right --via n4 --as bob": r"ok +acked",
     "kvctl fault delay 'n1>n2' 100ms --jitter 20ms": r"delay .* ACTIVE +100ms \+-20ms",
     "kvctl fault slow-disk n3 200ms": "slow-disk .* ACTIVE +200ms",
     "kvctl fault ls": r"partition(.|\n)*delay(.|\n)*slow-disk",

@@ -63,6 +63,14 @@ Via = Annotated[
         metavar="NODE", help="Send the request to this node (default: the first reachable replica)."
     ),
 ]
+As = Annotated[
+    str | None,
+    typer.Option(
+        "--as",
+        metavar="NAME",
+        help="Write as this person. Concurrent writes of two people become siblings.",
+    ),
+]
 Explain = Annotated[
     bool, typer.Option("--explain", help="Show on stderr which nodes answered, and when.")
 ]

@@ -9,7 +9,7 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -18,6 +18,7 @@ import typer
 
 from kvctl.cli.keys.get import Reading, show_values, undecided
 from kvctl.cli.keys.options import (
+    As,
     Context,
     Explain,
     IfMatch,
@@ -30,7 +31,8 @@ from kvctl.cli.keys.options import (
     Via,
     W,
 )
-from kvctl.cli.keys.tables import copies_of_item, show_item
+from kvctl.cli.keys.tables import show_item
+from kvctl.cli.keys.why import copies_of
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, key_bytes
 from kvctl.cli.line.consent import would
 from kvctl.cli.line.words import Usage, count, key_mode, some_seconds
@@ -51,6 +53,8 @@ if TYPE_CHECKING:
 
 VALUE_BYTES_READ = 64 * 1024 * 1024
 """How many bytes are read as one value. A node takes far less, and its refusal names both sizes."""
+NOTICE_GATHER_MS = 150
+"""How long an owner waits for the others when a put looks for a network partition."""
 CHUNK = 512
 """How many keys are deleted in one batch."""
 
@@ -125,16 +129,17 @@ def put(
     ] = None,
     via: Via = None,
     explain: Explain = False,
+    as_: As = None,
 ) -> None:
     """Write a value.
 
     Put -- before a VALUE that begins with a dash. Without --context, the write replaces the
-    versions that the coordinating node has, and all earlier writes made with this KVCTL_HOME, even
-    on the other side of a network partition.
+    versions that the coordinating node has, and all earlier writes of the same writer, even on the
+    other side of a network partition. Each KVCTL_HOME is one writer, and --as names others.
     """
     mode, w, lifetime = key_mode(mode), count(w, "w"), some_seconds(ttl)
     refuse_contradiction(context=context, if_absent=if_absent, if_match=if_match, siblings=siblings)
-    written = ctl.writer().put(
+    written = ctl.writer(as_).put(
         key_bytes(key),
         given_value(value, file),
         w=w,
@@ -148,6 +153,22 @@ def put(
         story=True,
     )
     show_receipt(ctl, "put", written, explain, judged=if_absent or if_match is not None)
+    if sys.stderr.isatty() and not (context or if_match or siblings):
+        note_replaced_across_split(ctl, written)
+
+
+def note_replaced_across_split(ctl: Ctl, written: Written) -> None:
+    """Say why a put makes no sibling of a value that its coordinator could not reach."""
+    from kvctl.operate.replicas import explain_sides
+    from kvctl.render.explain import replaced_across_split
+
+    story = written.story
+    if story is None or written.register:
+        return
+    with suppress(KvError):  # the write has succeeded
+        sides = explain_sides(ctl.client(), written.key, gather_ms=NOTICE_GATHER_MS, fallbacks=True)
+        if notice := replaced_across_split(sides, story.coordinator):
+            ctl.note(notice)
 
 
 def refuse_contradiction(**options: str | bool | None) -> None:
@@ -205,6 +226,7 @@ def delete(
     explain: Explain = False,
     yes: Yes = False,
     dry_run: DryRun = False,
+    as_: As = None,
 ) -> None:
     """Delete keys.
 
@@ -223,10 +245,10 @@ def delete(
         if context or if_match or via or explain:
             raise Usage("--context, --if-match, --via and --explain are about one key")
         if prefix is not None:
-            return delete_prefix(ctl, prefix, w, yes=yes, dry_run=dry_run)
+            return delete_prefix(ctl, prefix, w, as_, yes=yes, dry_run=dry_run)
         refuse_nodes(keys or (), yes=yes)
-        return delete_all(ctl, [key_bytes(key) for key in keys or ()], w, mode, blind=True)
-    written = ctl.writer().delete(
+        return delete_all(ctl, [key_bytes(key) for key in keys or ()], w, mode, as_, blind=True)
+    written = ctl.writer(as_).delete(
         key_bytes(keys[0]), w=w, mode=mode, context=context, if_match=if_match, via=via, story=True
     )
     return show_receipt(ctl, "delete", written, explain, judged=if_match is not None)
@@ -239,7 +261,9 @@ def delete_question(given: Parameters) -> str:
     return f"Delete the value of {', '.join(given['keys'] or ())}."
 
 
-def delete_prefix(ctl: Ctl, prefix: str, w: str | None, *, yes: bool, dry_run: bool) -> None:
+def delete_prefix(
+    ctl: Ctl, prefix: str, w: str | None, writer: str | None, *, yes: bool, dry_run: bool
+) -> None:
     """Delete every key that begins with the prefix, each in the mode in which it was written."""
     from kvctl.operate.deletions import report_deletion
     from kvctl.output import Table, View, show, tally
@@ -257,7 +281,7 @@ def delete_prefix(ctl: Ctl, prefix: str, w: str | None, *, yes: bool, dry_run: b
     report = partial(report_deletion, ctl.client(), start, len(found))
     if not report():
         ctl.note("no node has recorded this deletion in its audit log")
-    return delete_all(ctl, found, w, None, report=report)
+    return delete_all(ctl, found, w, None, writer, report=report)
 
 
 def refuse_nodes(keys: Sequence[str], *, yes: bool) -> None:
@@ -276,6 +300,7 @@ def delete_all(
     found: list[bytes],
     w: str | None,
     mode: str | None,
+    writer: str | None = None,
     *,
     blind: bool = False,
     report: Callable[[int], object] | None = None,
@@ -287,7 +312,7 @@ def delete_all(
     """
     from kvctl.output import Table, View, show, tally
 
-    client, begun = ctl.writer(), time.monotonic()
+    client, begun = ctl.writer(writer), time.monotonic()
     errors: list[tuple[str | bytes, KvError]] = []
     for batch in (found[i : i + CHUNK] for i in range(0, len(found), CHUNK)):
         told = client.delete_many(batch, w=w, mode=mode)
@@ -437,21 +462,17 @@ def explain(
 ) -> None:
     """Show what each replica of a key holds. It also shows what a read would return."""
     from kvctl.local.dotlog import remember_dots
-    from kvctl.render.explain import dots_of, explain_view
+    from kvctl.render.explain import combined, dots_of, explain_view
 
     if (key is None) == (partition is None):
         raise Invalid("explain takes a key, or --partition P", "kvctl explain KEY")
     if partition is not None:
         return explain_partition(ctl, partition)
     assert key is not None
-    if table is None and sort_key is None:
-        raw = key_bytes(key)
-        told = ctl.client().admin.explain(raw)
-    else:
-        raw, (told, *_) = copies_of_item(ctl, table, key, sort_key)
-    earlier = remember_dots(ctl.client().db, raw, dots_of(told))
+    raw, sides = copies_of(ctl, key, sort_key, table)
+    earlier = remember_dots(ctl.client().db, raw, dots_of(combined(sides)))
     now_ms = time.time_ns() // 1_000_000
-    ctl.show(explain_view(raw, told, ctl.client().admin.ring().q, now_ms, earlier))
+    ctl.show(explain_view(raw, sides, ctl.client().admin.ring().q, now_ms, earlier))
     return None
 
 

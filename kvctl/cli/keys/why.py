@@ -6,6 +6,7 @@ Never: changes the key. It does not even read it, because a read repairs stale c
 from __future__ import annotations
 
 import time
+from typing import TYPE_CHECKING
 
 import typer
 
@@ -13,6 +14,9 @@ from kvctl.cli.keys.options import InTable, KeyArg, SortKey
 from kvctl.cli.keys.tables import copies_of_item
 from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.effects import Reads
+
+if TYPE_CHECKING:
+    from kvnode.protocol.requests import Explained
 
 WIDTH_MAX = 100
 
@@ -31,15 +35,22 @@ def why(ctl: Ctl, key: KeyArg, sort_key: SortKey = None, table: InTable = None) 
     import shutil
 
     from kvctl.local.dotlog import remember_dots
-    from kvctl.operate.replicas import explain_sides
-    from kvctl.render.explain import dots_of
-    from kvctl.render.why import combined, why_view
+    from kvctl.render.explain import combined, dots_of
+    from kvctl.render.why import why_view
 
-    if table is None and sort_key is None:
-        raw = key_bytes(key)
-        sides = explain_sides(ctl.client(), raw)
-    else:
-        raw, sides = copies_of_item(ctl, table, key, sort_key)
+    raw, sides = copies_of(ctl, key, sort_key, table)
     width = min(WIDTH_MAX, shutil.get_terminal_size((WIDTH_MAX, 0)).columns)
     earlier = remember_dots(ctl.client().db, raw, dots_of(combined(sides)))
     ctl.show(why_view(raw, sides, time.time_ns() // 1_000_000, width, earlier))
+
+
+def copies_of(
+    ctl: Ctl, key: str, sort_key: str | None, table: str | None
+) -> tuple[bytes, list[Explained]]:
+    """The stored name of a key or an item, and its copies on every side of a network partition."""
+    from kvctl.operate.replicas import explain_sides
+
+    if table is None and sort_key is None:
+        raw = key_bytes(key)
+        return raw, explain_sides(ctl.client(), raw, fallbacks=True)
+    return copies_of_item(ctl, table, key, sort_key)

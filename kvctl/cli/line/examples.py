@@ -351,6 +351,10 @@ EXAMPLES = {
         kvctl fault throttle n1 20
         kvctl fault throttle n1,n2,n3 5 --for 1m
     """,
+    "fault lose-writes": """
+        kvctl fault lose-writes n2
+        kvctl fault lose-writes n2 --dry-run
+    """,
     "fault slow-disk": """
         kvctl fault slow-disk n3 200ms
         kvctl fault slow-disk n3 200ms --for 1m

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from kvctl import output
 from kvctl.cli.line.settings import Setting, read_setting
-from kvctl.cli.line.words import Usage, form, seconds
+from kvctl.cli.line.words import Usage, form, seconds, writer_name
 from kvctl.client.endpoints import NoHome, home
 from kvctl.client.errors import Refused
 from kvctl.target import Target, resolve_target
@@ -207,13 +207,17 @@ class Ctl:
 
         return look(self.client(), roots=roots)
 
-    def writer(self) -> Client:
-        """The client for writes that a person types: each covers what this person wrote before."""
+    def writer(self, name: str | None = None) -> Client:
+        """The client for writes that a person types: each covers what this person wrote before.
+
+        Each `name` is another person. Raises `Usage` for one that is not valid.
+        """
         from kvctl.client.typist import Typist
 
+        file = "author" if name is None else f"authors/{writer_name(name)}"
         client = self.client()
         with suppress(NoHome):
-            client.admin.write_as(Typist(home() / "author"))
+            client.admin.write_as(Typist(home() / file))
         return client
 
     def close(self) -> None:

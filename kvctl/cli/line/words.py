@@ -57,6 +57,13 @@ def mode_word(text: str) -> str:
     return text
 
 
+def writer_name(text: str) -> str:
+    """Read the name of `--as`, in which case does not matter. Raises `Usage`."""
+    if not re.fullmatch(r"\w[\w.-]{0,39}", text):
+        raise Usage(f"--as takes a name of 1 to 40 letters, digits, dots or dashes, not {text!r}")
+    return text.lower()
+
+
 def seconds(text: str) -> float:
     """Read a time: `250ms`, `30s`, `5m`, `3h`, `1d` or plain seconds. Raises `Usage`."""
     match = _TIME.fullmatch(text)

@@ -87,8 +87,14 @@ def add(app: typer.Typer) -> None:
     effect = Destroys(
         question="Cut the network between {0} and {1}.",
         result="{0} is cut off from {1}; {heal} heals",
+        omitted="the other nodes",
     )
     command(app, effect)(partition)
+    effect = Destroys(
+        question="Write test keys that expire, and make {0} miss a few of them without a hint.",
+        result="{0} has missed a few writes; Merkle repair will find them",
+    )
+    command(app, effect)(lose_writes)
     effect = Destroys(question="Delay every message that {0} sends by {1}.")
     command(app, effect)(delay)
     for kind, (about, question) in SHARES.items():
@@ -190,7 +196,9 @@ def _check(fault: Fault, for_ms: int, members: list[str]) -> None:
 def partition(
     ctl: Ctl,
     one: NodesArg,
-    other: NodesArg,
+    other: Annotated[
+        str | None, typer.Argument(metavar="[NODE,...]", show_default="all other nodes")
+    ] = None,
     one_way: Annotated[
         bool, typer.Option("--one-way", help="Cut only what the first group sends.")
     ] = False,
@@ -200,8 +208,32 @@ def partition(
     name: ClusterName = None,
 ) -> None:
     """Partition the network between two groups of nodes. Clients still reach both groups."""
-    order = Order("partition", names(one), names(other), one_way=one_way)
+    side = names(one)
+    if other is None:
+        members = client_of(ctl, name).admin.ring().members
+        peers: tuple[str, ...] = tuple(member.id for member in members if member.id not in side)
+    else:
+        peers = names(other)
+    order = Order("partition", side, peers, one_way=one_way)
     order.carry_out(ctl, for_, yes=yes, dry_run=dry_run, name=name)
+
+
+def lose_writes(
+    ctl: Ctl, node: NodeArg, yes: Yes = False, dry_run: DryRun = False, name: ClusterName = None
+) -> None:
+    """Make a node miss a few writes, for Merkle repair to find.
+
+    This writes 1,000 test keys to one partition. The node misses three, and no hint is kept. The
+    keys have a random prefix and expire after 10 minutes. No other key is touched.
+    """
+    from kvctl.operate import lostwrites
+    from kvctl.render.faults import lost_writes_view
+
+    client = client_of(ctl, name)
+    plan = lostwrites.plan_loss(client, node)
+    what = f"write {lostwrites.KEYS:,} test keys, of which {node} misses {lostwrites.LOST_KEYS}"
+    if agreed(ctl, "fault.lose-writes", what, (), yes=yes, dry_run=dry_run):
+        ctl.show(lost_writes_view(plan, lostwrites.lose_writes(client, plan)))
 
 
 def delay(

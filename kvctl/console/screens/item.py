@@ -19,7 +19,7 @@ from kvctl.console.text.replicas import KeyDetails
 from kvctl.console.text.values import attributes_text
 from kvctl.operate.fields import FieldName
 from kvctl.operate.tables import fetch_item, item_sides, locate
-from kvctl.render.why import combined
+from kvctl.render.explain import combined
 
 
 class ItemPage(KeyPage):

@@ -42,9 +42,8 @@ from kvctl.operate.fields import FieldDraft, FieldName, field_names
 from kvctl.operate.parts import described_length, fetch_or_describe, fetch_without_pages
 from kvctl.operate.replicas import explain_sides
 from kvctl.output import show
-from kvctl.render.explain import dots_of
+from kvctl.render.explain import combined, dots_of
 from kvctl.render.register import is_register
-from kvctl.render.why import combined
 from kvnode.protocol.redis.kinds import COLLECTIONS, DESCRIBED, STREAM
 from kvnode.protocol.redis.pages import kind_of
 

@@ -8,6 +8,7 @@ Input: ReadReplica, WriteReplica, WriteBatch, ScanReplica.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 
 import msgspec
 
@@ -20,6 +21,7 @@ from kvnode.core.state.modes import strong_here
 from kvnode.core.state.room import DISK_FULL, record_fits
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import ABSENT, NEVER, Held, merge_held
+from kvnode.protocol.faults import LOSE_WRITES, Fault, lost_marker
 from kvnode.protocol.messages import (
     BatchAnswer,
     ReadReplica,
@@ -44,14 +46,21 @@ class Replica:
         *,
         heal: Callable[[bytes, tuple[NodeId, ...]], None],
         heal_found: Callable[[bytes], None],
+        faults: Callable[[], tuple[Fault, ...]],
     ) -> None:
         """`heal` fetches a damaged copy from all other owners; `heal_found` does so for one that a
-        scan met, whoever owns its key.
+        scan met, whoever owns its key. `faults` returns the injected faults in force.
         """
         self._local = local
         self._outbox = local.outbox
         self._heal = heal
         self._heal_found = heal_found
+        self._faults = faults
+        self._may_lose_writes = False
+
+    def on_faults(self) -> None:
+        """A fault was injected or healed. Faults expire without such a call."""
+        self._may_lose_writes = any(fault.kind == LOSE_WRITES for fault in self._faults())
 
     def rows_for_nodes(self) -> tuple[Handled, ...]:
         """The messages of members, and their handlers."""
@@ -99,7 +108,8 @@ class Replica:
         epochs, follow = order.epochs, set(order.follow)
         if len(keys) > 1:
             local.store.prefetch(keys)
-        refusals, merge = {}, self._merge
+        refusals = {}
+        merge = self._merge_unless_lost if self._may_lose_writes else self._merge
         beyond, room = {}, config.BATCHED_BYTES_MAX
         for place, partition in enumerate(partitions):
             if since[partition] != epochs[place]:
@@ -152,6 +162,15 @@ class Replica:
                 # Acknowledged somewhere that knew no better: kept, for other modes to read.
                 local.counters["versions_beside_registers"] += 1
         return merged
+
+    def _merge_unless_lost(
+        self, key: bytes, partition: int, record: bytes, follow: bool
+    ) -> Held | str:
+        """Like `_merge`, but only pretend to store a key that an injected fault has marked."""
+        if any(fault.kind == LOSE_WRITES and lost_marker(fault) in key for fault in self._faults()):
+            with suppress(msgspec.MsgspecError):  # `_merge` refuses a malformed record
+                return merge_held(None, record)
+        return self._merge(key, partition, record, follow)
 
     def _may_be_too_old(self) -> bool:
         """Whether this disk may be a copy with values that were deleted and reaped since."""

@@ -21,6 +21,7 @@ from kvnode.core.requests.writeback import WriteBack
 from kvnode.core.requests.writer import Writer
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Keeper, Redirect
+from kvnode.protocol.faults import Fault
 from kvnode.protocol.messages import Get, Put, Scan
 from kvnode.protocol.ring import Partition
 from kvnode.protocol.types import Address, NodeId, WallMillis
@@ -38,6 +39,7 @@ class Requesting:
         settle_rows: SettleRows,
         to_strong: Redirect,
         again: Callable[[Address, Get | Put | Scan], None],
+        faults: Callable[[], tuple[Fault, ...]],
     ) -> None:
         """`keeper` keeps hints. `settled` is explained by `Writer`, and `again` by `Rerouting`."""
         self._local = local
@@ -67,7 +69,9 @@ class Requesting:
         self.write_back = WriteBack(local, self.reader)
         self.read_repair = ReadRepair(local, self.reader)
         self.forwarder = Forwarder(local, self._stand_in)
-        self.replica = Replica(local, heal=self.healer.heal, heal_found=self.healer.heal_found)
+        self.replica = Replica(
+            local, heal=self.healer.heal, heal_found=self.healer.heal_found, faults=faults
+        )
         self.scanner = Scanner(local, self.healer.heal_found, settle_rows, again)
 
     def on_peer_silent(self, peer: NodeId) -> None:

@@ -93,6 +93,7 @@ RUNS = {
     "fault partition": "n1 n2 --dry-run",
     "fault delay": "n3 1ms --dry-run",
     "fault slow-disk": "n3 1ms --dry-run",
+    "fault lose-writes": "n3 --dry-run",
     "fault lag": "n3 1s --dry-run",
     "fault throttle": "n3 5 --dry-run",
     "fault skew": "n3 1s --dry-run",

@@ -96,14 +96,16 @@ def test_tricks_in_every_place_a_name_can_stand() -> None:
         render_cluster.status_view(ClusterReport(1, ring, (None,), NodeId(TRICKS)), {}),
         explain_view(
             TRICKS.encode(),
-            Explained(
-                rid=1,
-                epoch=1,
-                slot=5,
-                partition=0,
-                owners=(NodeId(TRICKS),),
-                replicas=(ReplicaState(NodeId(TRICKS), TRICKS, b"", b""),),
-            ),
+            [
+                Explained(
+                    rid=1,
+                    epoch=1,
+                    slot=5,
+                    partition=0,
+                    owners=(NodeId(TRICKS),),
+                    replicas=(ReplicaState(NodeId(TRICKS), TRICKS, b"", b""),),
+                )
+            ],
             16,
             WALL,
         ),
@@ -320,7 +322,7 @@ def test_a_malformed_record_of_a_replica_is_told_as_such() -> None:
     states = (ReplicaState(N1, "present", b"\xc1junk", b""),)
     view = explain_view(
         b"k",
-        Explained(rid=1, epoch=1, slot=1, partition=0, owners=(N1,), replicas=states),
+        [Explained(rid=1, epoch=1, slot=1, partition=0, owners=(N1,), replicas=states)],
         16,
         WALL,
     )

@@ -25,7 +25,7 @@ def test_explain_says_what_each_r_can_return() -> None:
     )
     view = explain_view(
         b"k",
-        Explained(rid=1, epoch=1, slot=100, partition=1, owners=(N1, N2, N3), replicas=states),
+        [Explained(rid=1, epoch=1, slot=100, partition=1, owners=(N1, N2, N3), replicas=states)],
         256,
         WALL,
     )
@@ -49,7 +49,7 @@ def test_explain_foretells_what_get_returns_after_a_split() -> None:
             ReplicaState(node, "present", encode_record(record), b"d") for node in (N1, N2, N3)
         )
         told = Explained(1, 1, slot=1, partition=1, owners=(N1, N2, N3), replicas=states)
-        return explain_view(b"k", told, 256, WALL)
+        return explain_view(b"k", [told], 256, WALL)
 
     one, two = explained(7, 7), explained(7, 8)
     assert one.text is not None
@@ -83,16 +83,18 @@ def test_explain_tells_who_keeps_a_hint_and_why_a_tombstone_is_still_there() -> 
     )
     view = explain_view(
         b"k",
-        Explained(
-            rid=1,
-            epoch=1,
-            slot=100,
-            partition=1,
-            owners=(N1, N2),
-            replicas=states,
-            fallbacks=(N3,),
-            hints=kept,
-        ),
+        [
+            Explained(
+                rid=1,
+                epoch=1,
+                slot=100,
+                partition=1,
+                owners=(N1, N2),
+                replicas=states,
+                fallbacks=(N3,),
+                hints=kept,
+            )
+        ],
         256,
         WALL,
     )
@@ -162,7 +164,7 @@ def test_explain_calls_an_expired_value_expired() -> None:
     states = tuple(ReplicaState(node, "present", record, b"d") for node in (N1, N2, N3))
     told = Explained(rid=1, epoch=1, slot=1, partition=0, owners=(N1, N2, N3), replicas=states)
     for wall, state, read in ((WALL, "present", '"v"'), (WALL + 1000, "expired", "not found")):
-        view = explain_view(b"k", told, 16, wall)
+        view = explain_view(b"k", [told], 16, wall)
         assert view.text is not None
         assert f"n1  {state}" in view.text
         assert view.text.endswith(f"R=3  {read}")

@@ -114,7 +114,7 @@ def test_two_writes_of_one_actor_show_different_digests() -> None:
         replace(replica, digest=digest_of((version,)))
         for replica, version in zip(told.replicas, (EGGS, EGGS, MILK), strict=True)
     )
-    text = explain_view(b"k", replace(told, replicas=replicas), 16, WALL).text or ""
+    text = explain_view(b"k", [replace(told, replicas=replicas)], 16, WALL).text or ""
     first, second, third = re.findall(r"digest (\w+)", text)
     assert first == second != third
 
@@ -127,7 +127,7 @@ def test_hints_answer_a_read_whose_owners_are_gone() -> None:
     assert 'Sx:1 "milk"  current, on n4 (hint)' in text
     assert "n1, n2 and n3 sent no copy, and may hold a version that changes this" in text
     assert 'R=1: "milk"\n  R=2: fails' in text
-    assert 'R=1  "milk"\n  R=2  Unavailable' in (explain_view(b"k", told, 16, WALL).text or "")
+    assert 'R=1  "milk"\n  R=2  Unavailable' in (explain_view(b"k", [told], 16, WALL).text or "")
     assert "Nothing is known of cart" in why(side(None, None, None))
 
 
@@ -170,7 +170,7 @@ def test_a_register_is_explained_by_its_ballots() -> None:
 
 def test_explain_names_dots_for_people_and_keeps_them_whole_for_programs() -> None:
     """The text has no number of sixteen digits, and the JSON has both of them."""
-    view = explain_view(b"k", side((EGGS, BREAD), (EGGS,), (MILK,)), 16, WALL)
+    view = explain_view(b"k", [side((EGGS, BREAD), (EGGS,), (MILK,))], 16, WALL)
     assert re.search(r'Sy:1  \S+  "bread"  has seen Sx:1', view.text or "")
     assert not re.search(r"[0-9a-f]{16}", view.text or "")
     assert view.data["replicas"][2]["siblings"][0]["dot"] == [f"{A:016x}", str(MILK.time)]
