@@ -33,12 +33,13 @@ from kvctl.client.errors import Invalid, KvError, Refused
 from kvctl.console import keymap
 from kvctl.console.actions import Action, Runner, error_of, typed_action
 from kvctl.console.completion import Commands, Completer
-from kvctl.console.keyactions import KEY_ACTS, edit_key
+from kvctl.console.keyactions import edit_key
 from kvctl.console.keyqueue import KeyQueue
 from kvctl.console.model.asker import Asker, Mute
 from kvctl.console.model.feeds import Feed
 from kvctl.console.model.view import ClusterView
 from kvctl.console.model.writes import Writes
+from kvctl.console.orders import PARTITION
 from kvctl.console.page import Page
 from kvctl.console.screens import SCREENS, SUBPAGES
 from kvctl.console.screens.contexts import ContextsPage
@@ -53,7 +54,7 @@ from kvctl.console.themes import NIGHT, SIXTEEN
 from kvctl.console.traffic import LOAD, Traffic
 from kvctl.console.widgets.dialogs import Confirm, Consequences, TextDialog
 from kvctl.console.widgets.editor import EDITOR_BYTES_MAX, ValueEditor
-from kvctl.console.widgets.screennames import ScreenNames
+from kvctl.console.widgets.screennames import MORE, ScreenNames
 from kvctl.console.widgets.tones import Line, clean
 from kvctl.effects import Invocation
 from kvctl.local.dotlog import forget_dots
@@ -106,6 +107,17 @@ def paste_problem(text: str, *, lines: bool) -> str:
     if UNSAFE.search(text):
         return "has control characters, or is not UTF-8"
     return "has several lines" if "\n" in text and not lines else ""
+
+
+def default_keys() -> dict[str, str]:
+    """The id of each action that `keys.toml` may name -> its keys."""
+    keys = (*keymap.TABLE_KEYS, *keymap.PANE_KEYS, *keymap.PAGE_KEYS, *keymap.REPLAY_KEYS)
+    found = {key.id: key.keys for key in (*keys, *keymap.APP_KEYS)}
+    owners: list[type] = [KeyPage, ValueEditor, *(SCREENS | SUBPAGES).values()]
+    for owner in owners:
+        own = vars(owner).get("BINDINGS", ())
+        found |= {each.id: each.key for each in own if isinstance(each, Binding) and each.id}
+    return found
 
 
 class NewView(Message):
@@ -181,8 +193,8 @@ class Console(App[None]):
         """What was done in this console, as events."""
         self._opened: set[str] = set()
         self._before = ""
-        self._keys = {key.id: key.keys for key in (*keymap.APP_KEYS, *KEY_ACTS)}
-        """The keys that messages name, by their ids."""
+        self._keys = default_keys()
+        """The keys of all actions, by their ids."""
         self._turns = KeyQueue(self, self._deliver, self._takes_keys)
         self.crash: Exception | None = None
         """The exception that ended the console, if one did."""
@@ -214,7 +226,8 @@ class Console(App[None]):
         try:
             own = keymap.read_keymap(home() / "keys.toml", self.key_ids())
             self.set_keymap(own)
-            self._keys |= own
+            taken = {key for keys in own.values() for key in keys.split(",")}
+            self._keys |= {key.id: "" for key in keymap.FAULT_KEYS if key.keys in taken} | own
         except Invalid as error:
             self.say(error.message, "bad")
         self.feed.start(self.take_view)
@@ -275,13 +288,7 @@ class Console(App[None]):
 
     def key_ids(self) -> set[str]:
         """Return the ids that `keys.toml` may name: those of all screens."""
-        keys = (*keymap.TABLE_KEYS, *keymap.PANE_KEYS, *keymap.PAGE_KEYS, *keymap.REPLAY_KEYS)
-        found = {key.id for key in keys}
-        owners: list[type] = [Console, KeyPage, ValueEditor, *(SCREENS | SUBPAGES).values()]
-        for owner in owners:
-            own = vars(owner).get("BINDINGS", ())
-            found |= {binding.id for binding in own if isinstance(binding, Binding) and binding.id}
-        return found
+        return set(default_keys())
 
     # ---- views -----------------------------------------------------------------------------
 
@@ -422,7 +429,10 @@ class Console(App[None]):
 
     def on_screen_names_chosen(self, event: ScreenNames.Chosen) -> None:
         """Open the screen whose name was clicked."""
-        self.action_go(event.name)
+        if event.name == MORE:
+            self.action_command_palette()
+        else:
+            self.action_go(event.name)
 
     def action_last(self) -> None:
         """Open the screen that was open before."""
@@ -459,9 +469,24 @@ class Console(App[None]):
             return False  # it may have unsaved text
         if action == "traffic" and self.traffic is None:
             return False
+        if action == "fault" and not (isinstance(self.screen, Page) and self.screen.MARKS_NODE):
+            return False
         if action in keymap.CHANGING and self.state.readonly:
             return False
         return super().check_action(action, parameters)
+
+    def action_fault(self, kind: str) -> None:
+        """Inject a fault into the marked node."""
+        node = self.screen.marked_node if isinstance(self.screen, Page) else ""
+        others = ",".join(row.id for row in self.view.rows if row.id != node)
+        if not node:
+            self.say("no node is marked", "warn")
+        elif kind != PARTITION:
+            self.act(Action(("fault", kind, node)))
+        elif others:
+            self.act(Action(("fault", kind, node, others)))
+        else:
+            self.say(f"{node} is the only node, so there is none to isolate it from", "warn")
 
     def action_heal_all(self) -> None:
         """Heal all faults."""
@@ -501,7 +526,7 @@ class Console(App[None]):
         listed = {"command_palette"}
         for tab in keymap.SCREEN_TABS:
             listed.add(f"go('{tab.name}')")
-            title = f"{tab.name.capitalize()} ({tab.number})"
+            title = f"{tab.shown_as} {tab.name}".strip().capitalize() + f" ({tab.number})"
             yield SystemCommand(title, tab.about, partial(self.action_go, tab.name))
         for active in screen.active_bindings.values():
             binding = active.binding
@@ -524,6 +549,10 @@ class Console(App[None]):
 
     def _command(self, text: str) -> None:
         word, _, rest = text.partition(" ")
+        if rest[:1] in ("", "/"):
+            word = next(
+                (t.name for t in keymap.SCREEN_TABS if t.label.lower() == word.lower()), word
+            )
         if word in ("q", "quit", "exit"):
             self.exit()
         elif word in SCREENS and not rest:

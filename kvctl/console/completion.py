@@ -24,6 +24,7 @@ WAIT_S = 1.0
 LINES_MAX = 200
 """So many lines are remembered."""
 OWN_WORDS = (
+    ("merkle", "how Merkle trees find and repair differences"),
     ("key", "open the page of a key"),
     ("item", "open the page of an item: TABLE KEY [SORT_KEY]"),
     ("node", "open the page of a node, or run a command for nodes"),

@@ -38,24 +38,88 @@ class ScreenTab(Struct, frozen=True):
     number: str
     name: str
     about: str
+    is_main: bool = False
+    """Whether the tab bar always names it."""
+    shown_as: str = ""
+
+    @property
+    def label(self) -> str:
+        """Its name in the tab bar. Both names open it."""
+        return self.shown_as or self.name
 
 
 SCREEN_TABS = (
-    ScreenTab("1", "overview", "whether the cluster takes reads and writes, and what is wrong"),
-    ScreenTab("2", "ring", "the ring with its nodes, and where a key lives"),
-    ScreenTab("3", "nodes", "all nodes, and how they see each other"),
-    ScreenTab("4", "hints", "writes stored for owners that are unreachable"),
-    ScreenTab("5", "repair", "how replicas are compared and repaired"),
-    ScreenTab("6", "faults", "inject faults, and heal them"),
+    ScreenTab(
+        "1",
+        "overview",
+        "whether the cluster takes reads and writes, and what is wrong",
+        is_main=True,
+    ),
+    ScreenTab("2", "ring", "the ring with its nodes, and where a key lives", is_main=True),
+    ScreenTab("3", "nodes", "all nodes, and how they see each other", is_main=True),
+    ScreenTab("4", "hints", "writes stored for owners that are unreachable", is_main=True),
+    ScreenTab(
+        "5",
+        "repair",
+        "how Merkle trees find and repair differences",
+        is_main=True,
+        shown_as="Merkle",
+    ),
+    ScreenTab("6", "faults", "inject faults, and heal them", is_main=True),
     ScreenTab("7", "events", "the events of all nodes"),
     ScreenTab("8", "plots", "latency, throughput, errors and hints over time"),
-    ScreenTab("9", "keys", "browse, search and edit the data"),
+    ScreenTab("9", "keys", "browse, search and edit the data", is_main=True),
     ScreenTab("0", "plan", "add, remove or replace nodes, and watch the transfers"),
     ScreenTab("A", "activity", "hot keys, slow requests, clients, and the largest keys"),
     ScreenTab("Q", "queues", "the lists and streams in use, and whether they drain"),
 )
 
+FAULT_KEYS = (
+    Key(
+        id="kill_marked",
+        keys="K",
+        action="fault('kill')",
+        label="Kill",
+        about="kill the marked node (SIGKILL), after a confirmation",
+        show=True,
+    ),
+    Key(
+        id="isolate",
+        keys="I",
+        action="fault('partition')",
+        label="Isolate",
+        about="cut the network between the marked node and all others, after a confirmation",
+        show=True,
+    ),
+    Key(
+        id="lose_writes",
+        keys="W",
+        action="fault('lose-writes')",
+        label="Lose writes",
+        about="write test keys of which the marked node misses a few, for Merkle trees to repair",
+        show=True,
+    ),
+)
+"""They belong to the application, so any other use of their keys in `keys.toml` goes first."""
+MARK_KEYS = (
+    Key(
+        id="mark_next",
+        keys="right",
+        action="mark(1)",
+        label="Node",
+        about="mark the next node; a click on a node marks it too",
+    ),
+    Key(
+        id="mark_previous",
+        keys="left",
+        action="mark(-1)",
+        label="Previous node",
+        about="mark the previous node",
+    ),
+)
+
 APP_KEYS = (
+    *FAULT_KEYS,
     *(
         Key(
             id=f"go_{p.name}",
@@ -433,7 +497,7 @@ CHANGING = frozenset(
     (
         "act", "cancel", "clear", "commit", "delete", "deliver", "drop", "heal", "heal_all", "merge",
         "new", "order", "put", "repair", "stage", "throttle", "traffic", "edit", "expire",
-        "rename", "undo",
+        "rename", "undo", "fault",
     )
 )  # fmt: skip
 """The actions that change the cluster. A read-only console has no keys for them."""

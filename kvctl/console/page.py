@@ -47,6 +47,10 @@ class Page(Screen[None]):
     """Whether the page itself says how the cluster is, so that the status lines need not."""
     INVITES_TRAFFIC: ClassVar[bool] = False
     """Whether the page says which key starts traffic, while the cluster is idle."""
+    MARKS_NODE: ClassVar[bool] = False
+    """Whether the page has a `marked_node`, on which the keys for faults act."""
+    FIRST_KEYS: ClassVar[tuple[str, ...]] = ()
+    """The ids of the keys with which the bottom line begins."""
     FILTER_HINT: ClassVar[str] = "text that rows must contain; !text hides them instead"
     filters_while_typing: bool = True
     """False if a filter asks the cluster, and so waits for enter."""
@@ -79,7 +83,7 @@ class Page(Screen[None]):
         yield ScreenNames()
         yield Offers()
         yield Prompt(self.board.completer)
-        yield KeyBar()
+        yield KeyBar(self.FIRST_KEYS)
         if self._side is not None:
             yield self._side
 
@@ -119,6 +123,11 @@ class Page(Screen[None]):
         if action in CHANGING and self.board.state.readonly:
             return False
         return super().check_action(action, parameters)
+
+    @property
+    def marked_node(self) -> str:
+        """The node on which the keys for faults act; empty if there is none."""
+        return ""
 
     def subject(self) -> Action | None:
         """Return the kvctl command for the item under the cursor: `y` copies it."""

@@ -29,6 +29,8 @@ blast.py         what a fault would cost, before it is set
 damage.py        damaged rows and tables
 tombstones.py    how many deleted keys nodes still keep
 repair.py        the progress of one `repair run`
+roots.py         which partitions are equal, differing or unknown, by their Merkle roots
+handoff.py       how many hints wait for each owner, and how many were delivered
 activity.py      the nodes' samples of traffic, added up
 queues.py        the lists and streams in use, and whether they drain
 differences.py   why two owners differ, and what ends it

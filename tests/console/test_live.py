@@ -164,7 +164,7 @@ def test_a_stopped_cluster_is_started_traffic_is_counted_and_a_repair_is_drawn(
         assert kvctl("fault", "restart", "n2").code == 0
         terminal.press("5")
         screen = terminal.wait("━ cart:1 ━")
-        partition = re.findall(r"Hash trees of partition (\d+)", screen)[0]
+        partition = re.findall(r"Merkle trees of partition (\d+)", screen)[0]
         explained = kvctl("explain", "--partition", partition, "-o", "table").text
         assert "roots differ" in explained and "━ cart:1" in explained
         assert kvctl("fault", "wipe", "n2", "--yes").code == 0

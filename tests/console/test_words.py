@@ -78,12 +78,13 @@ def test_the_matrix_makes_the_lines_that_are_looked_at_and_no_other() -> None:
 
 @pytest.mark.parametrize("width", [120, 93, 92, 80, 60, 40, 30])
 def test_the_foot_names_the_screen_at_every_width(width: int) -> None:
-    """The line shows all ten numbers, marks the open screen, and is never too wide."""
+    """The line shows the main screens or else all numbers, marks the open screen, and is never too wide."""
     found = places("repair", width)
     line = "".join(cell[0] for _, cell in found)
     assert len(line) <= width
-    assert "[5 repair]" in line
-    assert all(number in line for number in "1234567890")
+    assert "[5 Merkle]" in line
+    named = ("1 overview", "2 ring", "3 nodes", "4 hints", "6 faults", "9 keys", "more")
+    assert all(text in line for text in (named if width >= 80 else "1234567890"))
 
 
 @awaited

@@ -61,6 +61,8 @@ class Sample(Struct, frozen=True, kw_only=True):
     """Warnings of `kvctl check` that take a scan, as of the last one."""
     diagnosis: Diagnosis | None = None
     """Set if one has ended since the last poll."""
+    partition_states: str = ""
+    """A state of `kvctl.facts.roots` for each partition; empty if no roots were compared."""
 
 
 def nonsense(answer: ClusterReport) -> str:

@@ -23,9 +23,11 @@ from kvctl.client.call import Call
 from kvctl.client.errors import KvError
 from kvctl.console.model.diagnoser import Diagnoser
 from kvctl.console.model.sample import GONE, HELD, RUNS, NodeProcess, Sample, nonsense
+from kvctl.facts.roots import RootComparison
 from kvctl.facts.rules import OK, Finding
 from kvctl.operate.modes import check_modes
 from kvctl.target import Target
+from kvnode.config import DIFFERENCES_TOLD
 from kvnode.protocol import requests as m
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.ring import Ring
@@ -48,6 +50,8 @@ OWN_MS = 50
 """How long those wait for the others: only their own reports are needed."""
 EVENTS_S = 0.3
 TRACES_A_SAMPLE = 4
+PARTITIONS_A_POLL = 1_024
+"""A ring with k times as many partitions has its roots compared in every k-th poll."""
 ADDRESSES_MAX = 256
 STOP_S = 2.0
 SCAN_PAUSE_S, SCAN_SHARE = 60.0, 0.005
@@ -59,6 +63,12 @@ Post = Callable[[Sample, Ring | None], None]
 def wall_ms() -> int:
     """The current time."""
     return time.time_ns() // 1_000_000
+
+
+def _without_roots(report: NodeReport) -> NodeReport:
+    """A report as it is without a request for roots, which would fill a recording."""
+    differences = report.differences[:DIFFERENCES_TOLD]
+    return msgspec.structs.replace(report, roots=(), differences=differences)
 
 
 class Poller:
@@ -91,6 +101,10 @@ class Poller:
         self._was: set[NodeId] = set()
         self._asked = NodeId("")
         """The node that answered last."""
+        self._roots = RootComparison()
+        self._polls_until_roots = 0
+        self._compared: tuple[object, str] = (None, "")
+        """The epoch and the boots of the last comparison of roots, and its result."""
         self._late = False
         """Whether the node that is asked first did not answer in time."""
 
@@ -144,15 +158,18 @@ class Poller:
         fresh = [node for node in self._silent if node not in reports.keys() | gone | self._was]
         reports |= self._direct(client, fresh)
         self._was = set(self._silent)
+        reported_ms = round(time.monotonic() * 1000)
         events, traces = self._events(client, reports)
         if self._late:
             self._late = False
             self._avoid(before)
         unreachable = [node for node in self._silent if node not in reports]
+        in_order = [reports.get(member.id) for member in answer.ring.members]
         return Sample(
             at_ms=0,
             asked=answer.asked,
-            reports=tuple(reports.get(member.id) for member in answer.ring.members),
+            reports=tuple(report and _without_roots(report) for report in in_order),
+            partition_states=self._compare_roots(answer.ring, in_order, reported_ms),
             direct=tuple(node for node in self._silent if node in reports),
             events=events,
             traces=traces,
@@ -160,6 +177,23 @@ class Poller:
             scanned=self._scanned,
             diagnosis=self._diagnoser.take(unreachable) if self._diagnoser else None,
         )
+
+    @property
+    def _wants_roots(self) -> bool:
+        return self._polls_until_roots <= 0
+
+    def _compare_roots(self, ring: Ring, reports: Sequence[NodeReport | None], now_ms: int) -> str:
+        """The states of the partitions. Between comparisons they hold while the same nodes answer."""
+        answering = ring.epoch, [report and report.boot for report in reports]
+        if self._wants_roots:
+            self._compared = answering, self._roots.update(ring, reports, now_ms)
+            self._polls_until_roots = ring.q // PARTITIONS_A_POLL
+        compared, states = self._compared
+        if compared != answering:
+            self._polls_until_roots = 0
+            return ""
+        self._polls_until_roots -= 1
+        return states
 
     def _scan(self, target: Target) -> None:
         begun = time.monotonic()
@@ -177,7 +211,8 @@ class Poller:
         """
         pump = client.admin.pump()
         session = pump.session
-        call = Call(m.Status(session.next_rid(), round(STATUS_S * 1000)), session.now + REQUEST_S)
+        request = m.Status(session.next_rid(), round(STATUS_S * 1000), roots=self._wants_roots)
+        call = Call(request, session.now + REQUEST_S)
         session.start(call)
         direct = self._direct(client, silent)
         pump.finish((call,))
@@ -196,7 +231,9 @@ class Poller:
             raise error
         wait_ms = round(STATUS_S * 1000)
         outcomes = client.admin.ask_each(
-            lambda rid, _: m.Status(rid, wait_ms), others[:OTHERS], REQUEST_S
+            lambda rid, _: m.Status(rid, wait_ms, roots=self._wants_roots),
+            others[:OTHERS],
+            REQUEST_S,
         )
         for answer in outcomes.values():
             if isinstance(answer, m.ClusterReport) and not nonsense(answer):
@@ -215,7 +252,9 @@ class Poller:
         """Ask silent nodes for their own reports: they may be cut off only from other nodes."""
         if not silent:
             return {}
-        outcomes = client.admin.ask_each(lambda rid, _: m.Status(rid, OWN_MS), silent, DIRECT_S)
+        outcomes = client.admin.ask_each(
+            lambda rid, _: m.Status(rid, OWN_MS, roots=self._wants_roots), silent, DIRECT_S
+        )
         found: dict[NodeId, NodeReport] = {}
         for node, outcome in outcomes.items():
             if (

@@ -16,6 +16,7 @@ from math import ceil
 from msgspec import Struct
 from msgspec.structs import replace
 
+from kvctl.console.model.history import clock_offset_ms
 from kvctl.console.model.sample import GONE, HELD, cluster_report
 from kvctl.console.model.view import ClusterView, NodeRow
 from kvctl.facts.differences import known
@@ -140,7 +141,7 @@ def troubles_of(view: ClusterView, now_ms: int) -> list[Trouble]:
             if finding.state != OK:
                 found += _rows_of(finding, view, now_ms)
     found += _faults(view, now_ms)
-    found += _diagnosed(view)
+    found += _diagnosed(view, now_ms)
     return sorted(found, key=lambda trouble: LEVELS.index(trouble.level))
 
 
@@ -171,17 +172,18 @@ def _rows_of(finding: Finding, view: ClusterView, now_ms: int) -> list[Trouble]:
     return [replace(row, level=level, advice=finding.next) for row in rows]
 
 
-def _diagnosed(view: ClusterView) -> Iterator[Trouble]:
+def _diagnosed(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
     """The findings of `kvctl diagnose` in the nodes' history, in its order."""
     if view.diagnosis is None or view.problem:
         return
+    cluster_ms = max(view.diagnosis.until_ms, now_ms + clock_offset_ms(view))
     repeats: Counter[str] = Counter()
     for note in view.diagnosis.notes:
         what = f"{note.rule}: {', '.join(note.subjects)}" if note.subjects else note.rule
         repeats[what] += 1
         ends = "ongoing"
         if note.ended_ms is not None:
-            ends = f"ended {span(max(0, view.diagnosis.until_ms - note.ended_ms))} ago"
+            ends = f"ended {span(max(0, cluster_ms - note.ended_ms))} ago"
         yield Trouble(
             key=f"{what} {repeats[what]}",
             level=NOTE,

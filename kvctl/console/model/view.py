@@ -20,9 +20,11 @@ from kvctl.console.model.rates import LastReport, Rates, percentiles, rates_of, 
 from kvctl.console.model.sample import NodeProcess, Sample, cluster_report
 from kvctl.facts.diagnosis.causes import Diagnosis
 from kvctl.facts.faults import Told
+from kvctl.facts.handoff import Handoff, handoffs_after
 from kvctl.facts.happenings import identity
 from kvctl.facts.health import DOWN, UP, Held, held, sights
 from kvctl.facts.quorums import Quorums, quorums_of
+from kvctl.facts.roots import DIFFERING, EQUAL, UNKNOWN
 from kvctl.facts.shape import settled
 from kvctl.render.faults import Listed, of_nodes
 from kvctl.render.merkle import keys_covered
@@ -71,6 +73,8 @@ class Point(Struct, frozen=True, gc=False):
     hints_for: tuple[tuple[NodeId, int], ...] = ()
     nodes: tuple[NodePoint, ...] = ()
     exchanges_left: int | None = None
+    repaired: int = 0
+    """Keys that exchanges have repaired since the point before."""
 
 
 class NodeRow(Struct, frozen=True):
@@ -138,6 +142,8 @@ class SeenTrace(Struct, frozen=True):
     trace: ExchangeTrace
     keys: int
     """About how many keys its partition had at that time."""
+    ended_ms: int = 0
+    """When it ended, by the console's clock."""
 
 
 class Reshaping(Struct, frozen=True):
@@ -172,6 +178,14 @@ class ClusterView(Struct, frozen=True, kw_only=True):
     reshaping: Reshaping | None = None
     diagnosis: Diagnosis | None = None
     """The latest one."""
+    handoffs: tuple[Handoff, ...] = ()
+
+    @property
+    def partition_states(self) -> str:
+        """Whether each partition is equal, differing or unknown, as one character."""
+        states, partitions = self.sample.partition_states, self.ring.q if self.ring else 0
+        is_valid = len(states) == partitions and set(states) <= {EQUAL, DIFFERING, UNKNOWN}
+        return states if is_valid else UNKNOWN * partitions
 
     @property
     def problem(self) -> str:
@@ -212,6 +226,9 @@ def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView
     rows = _with_sides(_rows(ring, sample, kept, hints, faults, rates), quorums)
     rows = _with_cpu(rows, view.sample, sample)
     point = _point(sample, ring, quorums, hints, rows, rates)
+    earlier = {node: last.report for node, last in view.last_reports.items()}
+    point = msgspec.structs.replace(point, repaired=_keys_repaired(earlier, sample))
+    current = {row.id: row.current for row in rows}
     most = POINTS_MAX if len(rows) <= LARGE else POINTS_MAX_LARGE
     return ClusterView(
         at_ms=sample.at_ms,
@@ -229,7 +246,19 @@ def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView
         traces=_traces(view.traces, sample, ring),
         reshaping=_reshaping(view, ring, sample.at_ms),
         diagnosis=sample.diagnosis or view.diagnosis,
+        handoffs=handoffs_after(view.handoffs, earlier, current, sample.at_ms),
     )
+
+
+def _keys_repaired(earlier: Mapping[NodeId, NodeReport], sample: Sample) -> int:
+    """The keys that the nodes have repaired since their earlier reports."""
+    keys = 0
+    for report in sample.reports:
+        if report is not None and report.repair is not None and report.id in earlier:
+            last = earlier[report.id]
+            before = last.repair.keys_repaired if last.repair and last.boot == report.boot else 0
+            keys += max(0, report.repair.keys_repaired - before)
+    return keys
 
 
 def concealed(view: ClusterView) -> ClusterView:
@@ -279,8 +308,13 @@ def _reshaping(view: ClusterView, ring: Ring, at_ms: int) -> Reshaping | None:
 def _traces(old: tuple[SeenTrace, ...], sample: Sample, ring: Ring) -> tuple[SeenTrace, ...]:
     """Add the traces of a sample."""
     known = [seen.trace for seen in old]
+    ahead_ms = {r.id: r.wall_ms - sample.at_ms for r in sample.reports if r is not None}
     new = [
-        SeenTrace(trace, keys_covered(trace, ring, sample.reports))
+        SeenTrace(
+            trace,
+            keys_covered(trace, ring, sample.reports),
+            trace.ended_ms - ahead_ms.get(trace.node, 0),
+        )
         for trace in sample.traces
         if trace not in known and 0 <= trace.partition < ring.q
     ]

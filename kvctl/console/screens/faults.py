@@ -67,7 +67,7 @@ ACTS = (
         id="heal_one",
         keys="x",
         action="heal",
-        label="Heal",
+        label="End it",
         about="heal the fault under the cursor",
         show=True,
     ),

@@ -1,4 +1,4 @@
-"""The overview: whether the cluster takes reads and writes now, what is wrong, and when it ends.
+"""The overview: whether the cluster takes reads and writes now, how it heals, and what is wrong.
 
 Promises: the answer is the first line of the body at every size. Never: shows a trouble without its
 reason and its end.
@@ -6,29 +6,31 @@ reason and its end.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from textwrap import wrap
 from typing import ClassVar
 
 from textual.binding import BindingType
 from textual.containers import Horizontal, Vertical
+from textual.content import Content
 from textual.widget import Widget
 
 from kvctl.console.actions import Action
-from kvctl.console.keymap import COMPARE, Key, bindings
+from kvctl.console.keymap import COMPARE, FAULT_KEYS, MARK_KEYS, Key, bindings
 from kvctl.console.model.troubles import (
     CRITICAL,
     DEGRADED,
+    NOTE,
     Availability,
     Trouble,
     troubles_of,
 )
-from kvctl.console.model.view import ClusterView, NodeRow
+from kvctl.console.model.view import ClusterView, NodeRow, Point
 from kvctl.console.page import Page
 from kvctl.console.periods import Period, PlotPoints
 from kvctl.console.screens.evidence import EvidencePage
 from kvctl.console.screens.node import NodePage
-from kvctl.console.text import cells
+from kvctl.console.text import cells, healing
 from kvctl.console.text.events import event_lines
 from kvctl.console.text.figures import count, rate, size, took
 from kvctl.console.text.ringscene import DOZEN, RingScene
@@ -39,22 +41,26 @@ from kvctl.console.widgets.drawing import RingDrawing
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.plot import Plot, Series, picture_of
 from kvctl.console.widgets.table import Column, KeyTable
-from kvctl.console.widgets.tones import Cell, Line
+from kvctl.console.widgets.tones import Cell, Line, clean
+from kvctl.output import natural_key, show
+from kvctl.render.merkle import counted
 
 WRONG, EARLIER = "What is wrong, and when it ends", "Earlier incidents; nothing is wrong now"
 PLOT_MS = 60_000
 TROUBLES_LEAST, TROUBLES_MOST = 3, 7
 AROUND = 4
-"""Lines of the page outside its body."""
-AROUND_RING = 15
-"""Lines that the rest of a tall page needs above and below the circle, without the answer."""
-RING_MOST = 24
+"""Lines of the page outside its body; also the width that a frame and its padding take."""
+BELOW_RING = 7
+"""Lines that a tall page keeps below the ring."""
+RING_SHORT, RING_TALL, RING_MOST = 13, 20, 26
+"""Heights of the ring with its frame."""
+FIGURES_CELLS_MIN = 52
+NODES_MOST = 12
+PLOT_LEAST = 7
 ANSWER_LINES_LOW = 2
 """Lines of the answer on a very low terminal: the word is in the first one."""
-RING_LEAST = 12
-"""The height of the small circle with its frame."""
-NODES_LEAST, NODES_MOST = 8, 10
-"""The height of the nodes above the plot."""
+PAST = "past incidents"
+"""The key of the row that stands for all incidents that have ended."""
 NODE_COLUMNS = (
     Column("ST"),
     Column("NODE", most=16),
@@ -80,9 +86,16 @@ KEYS = (
         id="help_it",
         keys="x",
         action="heal",
-        label="Heal",
+        label="End it",
         about="run the command that ends the trouble under the cursor",
         show=True,
+    ),
+    Key(
+        id="earlier_incidents",
+        keys="i",
+        action="earlier",
+        label="Incidents",
+        about="list the incidents that have ended, or fold them into one line",
     ),
 )
 
@@ -94,10 +107,12 @@ class Overview(Page):
     ANSWERS = True
     INVITES_TRAFFIC = True
     FOCUS = "#troubles"
-    BINDINGS: ClassVar[list[BindingType]] = bindings((*KEYS, COMPARE))
+    MARKS_NODE = True
+    FIRST_KEYS = (*(key.id for key in FAULT_KEYS), "heal_all", "traffic")
+    BINDINGS: ClassVar[list[BindingType]] = bindings((*KEYS, *MARK_KEYS, COMPARE))
 
     def body(self) -> Iterable[Widget]:
-        """The answer, the ring, the nodes with a plot, the troubles, the events."""
+        """The answer, the ring, nodes, hints and Merkle repair, the troubles, events and a plot."""
         yield Text(id="verdict")
         with Horizontal(id="middle"):
             yield RingDrawing(self.board.picture_ms, id="circle", bare=True)
@@ -105,70 +120,149 @@ class Overview(Page):
                 yield KeyTable(
                     NODE_COLUMNS, id="nodes", empty="no node has answered yet", opens="node"
                 )
-                yield Plot(took, id="plot", empty="no requests")
+                yield Text(id="handoff", classes="frame")
+                yield Text(id="merkle", classes="frame")
         yield KeyTable(TROUBLE_COLUMNS, id="troubles", empty="nothing is wrong", opens="details")
-        yield Text(id="events", classes="frame")
+        with Horizontal(id="rest"):
+            yield Text(id="events", classes="frame")
+            yield Plot(took, id="plot", empty="no requests")
 
     def on_mount(self) -> None:
         """Set the titles."""
         for name, title in (
-            ("nodes", "Nodes"),
             ("plot", "Latency, log scale"),
             ("events", "Events"),
         ):
             self.query_one(f"#{name}").border_title = title
         self.query_one("#troubles", KeyTable).ranking = True
         self._commands: dict[str, tuple[str, ...]] = {}
+        self._lists_past = False
+        self._nodes_title = ""
         self._points = PlotPoints(self)
         super().on_mount()
 
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show this view of the cluster."""
-        below = self._show_answer(view)
+        body = self.size.height - AROUND - self._show_answer(view) - self.footnotes
         names = cells.name_cells([row.id for row in view.rows], colour=not self.app.no_color)
         rows = [node_row(row, names[row.id]) for row in worst_first(view)]
         self.query_one("#nodes", KeyTable).show(rows)
-        self._show_ring(view)
-        troubles = troubles_of(view, now_ms)
-        self._commands = {trouble.key: trouble.command for trouble in troubles}
-        listed = self.query_one("#troubles", KeyTable)
-        listed.show([trouble_row(trouble) for trouble in troubles])
-        all_over = all(trouble.is_over for trouble in troubles)
-        title = EARLIER if troubles and all_over else WRONG
-        if listed.border_title != title:
-            listed.border_title = title
-        # The events get the lines that the troubles do not need.
-        listed.set_class(not troubles, "empty")
-        frame = 3 if self.has_class("-tall") else 2
-        needed = min(len(troubles) + frame, TROUBLES_MOST, below) if troubles else 1
-        listed.styles.height = "1fr" if self.has_class("-low") else needed
-        events = self.query_one("#events", Text)
-        events.display = below - needed >= frame and not self.has_class("-low")
+        below = body - self._share_out(view, body)
+        self._show_marked(view)
+        self._show_healing(view)
+        below -= self._show_troubles(troubles_of(view, now_ms), below)
+        rest, events = self.query_one("#rest"), self.query_one("#events", Text)
+        rest.display = below >= self._frame + 1 and not self.has_class("-low")
         events.show(event_lines(self.board.all_events(), max(1, events.size.height)))
-        if self._roomy:
-            self._show_latency(view)
+        has_room = below >= PLOT_LEAST and self.has_class("-wide")
+        self._show_latency(view, self._points.of(view, Period(PLOT_MS)) if has_room else ())
 
     @property
-    def _roomy(self) -> bool:
-        """Whether there is room for a large circle and the plot."""
-        return self.has_class("-wide", "-tall")
+    def _frame(self) -> int:
+        """The lines that the frame of a panel takes. On a short page most have no lower edge."""
+        return 2 if self.has_class("-tall") else 1
 
-    def _show_ring(self, view: ClusterView, *, later: bool = False) -> None:
-        circle = self.query_one(RingDrawing)
-        if view.ring is None:
-            circle.draw(None)
-        else:
-            nodes = self.query_one("#nodes", KeyTable)
-            chosen = nodes.cursor_key if len(view.rows) > DOZEN else ""
-            circle.draw(RingScene(view, view.ring, selected=chosen), later=later)
+    def _share_out(self, view: ClusterView, body: int) -> int:
+        """Size the ring and the three panels beside it, and return their height."""
+        is_tall, frame = self.has_class("-tall"), self._frame
+        most = body - (BELOW_RING if is_tall else TROUBLES_LEAST)
+        ring = min(max(RING_TALL, self.size.height // 2), RING_MOST) if is_tall else RING_SHORT
+        across = max(2 * RING_SHORT, min(2 * ring + 2, self.size.width - FIGURES_CELLS_MIN))
+        nodes = min(max(len(view.rows), 1), NODES_MOST) + 1 + frame
+        hints = frame + (2 if is_tall or len(view.handoffs) > 1 else 1)
+        merkle = 4
+        rows = healing.map_rows(len(view.partition_states), self.size.width - across - AROUND)
+        spare = (most if is_tall else min(most, ring)) - nodes - hints - merkle
+        merkle += rows if 0 < rows <= spare else int(spare > 0)
+        middle = max(0, min(most, max(ring, nodes + hints + merkle)))
+        self.query_one("#middle").styles.height = middle
+        self.query_one("#circle").styles.width = across
+        self.query_one("#nodes").styles.height = max(0, min(nodes, middle - hints - merkle))
+        self.query_one("#merkle").styles.height = merkle
+        return middle
+
+    @property
+    def marked_node(self) -> str:
+        """The node under the cursor of the table."""
+        return self.query_one("#nodes", KeyTable).cursor_key
+
+    def _show_marked(self, view: ClusterView, *, later: bool = False) -> None:
+        """Draw the ring, and name the marked node above the table."""
+        node = self.marked_node
+        scene = RingScene(view, view.ring, marked=node) if view.ring is not None else None
+        self.query_one(RingDrawing).draw(scene, later=later)
+        title = f"Nodes · {show(node)} is marked, ← → for another" if node else "Nodes"
+        if title != self._nodes_title:
+            self._nodes_title = title
+            self.query_one("#nodes").border_title = Content(clean(title))
 
     def on_key_table_row_highlighted(self, event: KeyTable.RowHighlighted) -> None:
-        """Show the arcs of the node that is selected now, if there are too many for all."""
-        if event.table.id == "nodes" and len(self.board.view.rows) > DOZEN:
-            self._show_ring(self.board.view, later=True)
+        """Mark the node in the ring too."""
+        if event.table.id == "nodes" and self.is_current and self.app.is_running:
+            self._show_marked(self.board.view, later=len(self.board.view.rows) > DOZEN)
+
+    def on_ring_drawing_node_clicked(self, event: RingDrawing.NodeClicked) -> None:
+        """Mark the node that was clicked in the ring."""
+        self.query_one("#nodes", KeyTable).move_to(event.node)
+
+    def action_mark(self, by: int) -> None:
+        """Mark the next node or the previous one, whichever panel has the focus."""
+        nodes = self.query_one("#nodes", KeyTable)
+        if nodes.keys:
+            nodes.move_cursor((nodes.keys.index(nodes.cursor_key) + by) % len(nodes.keys))
+
+    def _show_healing(self, view: ClusterView) -> None:
+        hints, merkle = self.query_one("#handoff", Text), self.query_one("#merkle", Text)
+        advice = self._advice(traffic="starts traffic", kill_marked="kills a node")
+        hints.entitle(healing.handoff_title(view))
+        hints.show(healing.handoff_lines(view, *hints.size, advice))
+        advice = self._advice(lose_writes="loses writes for the trees to find")
+        merkle.entitle(healing.merkle_title(view), healing.repaired_text(view))
+        merkle.show(healing.merkle_lines(view, *merkle.size, advice))
+
+    def _advice(self, **effects: str) -> Line:
+        """Name the keys, given by their ids, that would give an empty panel something to show."""
+        line: list[Cell] = []
+        for key_id, effect in effects.items():
+            if (key := self.board.key_for(key_id)) and not self.board.state.readonly:
+                line += [(", " if line else "", "dim"), (key, "head"), (f" {effect}", "dim")]
+        return line
+
+    def _show_troubles(self, troubles: list[Trouble], room: int) -> int:
+        """List the troubles, those that have ended in one line. Returns the lines that they take."""
+        self._commands = {trouble.key: trouble.command for trouble in troubles}
+        past = [] if self._lists_past else [trouble for trouble in troubles if trouble.is_over]
+        rows = [trouble_row(trouble) for trouble in troubles if trouble not in past]
+        summary = counted(len(past), "earlier incident")
+        names = "; ".join(f"{trouble.what}, {trouble.heals}" for trouble in past)
+        key = self.board.key_for("earlier_incidents")
+        if rows and past:
+            rows.append(table.Row(PAST, (NOTE, summary, names, f"over; {key} lists them")))
+        listed = self.query_one("#troubles", KeyTable)
+        listed.set_empty(
+            f"nothing is wrong now; {key} lists {summary}: {names}" if past else "nothing is wrong"
+        )
+        listed.show(rows)
+        title = EARLIER if rows and all(trouble.is_over for trouble in troubles) else WRONG
+        if listed.border_title != title:
+            listed.border_title = title
+        listed.set_class(not rows, "empty")
+        needed = min(len(rows) + 1 + self._frame, TROUBLES_MOST, room) if rows else 1
+        if rows and room - needed <= self._frame:
+            needed = room  # too little would be left for the events
+        listed.styles.height = "1fr" if self.has_class("-low") else needed
+        return needed
+
+    def action_earlier(self) -> None:
+        """List the incidents that have ended, or fold them again."""
+        self._lists_past = not self._lists_past
+        self.renew()
+        listed = self.query_one("#troubles", KeyTable)
+        if not listed.bare:
+            self._focus_on(listed)
 
     def _show_answer(self, view: ClusterView) -> int:
-        """Show the availability, and size the ring and the nodes. Returns the lines below them."""
+        """Show the availability, and return the lines that it takes."""
         known = answer_of(self.board.state, view, self.board.now_ms())
         lines = answer_lines(known, self.size.width)
         if self.has_class("-low"):
@@ -176,24 +270,22 @@ class Overview(Page):
         answer = self.query_one("#verdict", Text)
         answer.show(lines)
         answer.styles.height = len(lines)
-        nodes = min(max(NODES_LEAST, len(view.rows) + 3), NODES_MOST)
-        circle = min(self.size.height - AROUND_RING - len(lines), RING_MOST)
-        body = self.size.height - AROUND - len(lines) - self.footnotes
-        middle = circle if self._roomy else min(RING_LEAST, body - TROUBLES_LEAST)
-        self.query_one("#middle").styles.height = max(0, middle)
-        self.query_one("#nodes").styles.height = nodes if self._roomy else "1fr"
-        return body - middle
+        return len(lines)
 
-    def _show_latency(self, view: ClusterView) -> None:
+    def _show_latency(self, view: ClusterView, points: Sequence[Point]) -> None:
+        """Plot the latency. Without requests the events get its room."""
         since_ms = max(view.at_ms - PLOT_MS, 0)
-        points = self._points.of(view, Period(PLOT_MS))
+        plot = self.query_one("#plot", Plot)
+        plot.display = any(p.p99_ms is not None and p.at_ms >= since_ms for p in points)
+        if not plot.display:
+            return
         series = (
             Series("p99", "two", tuple(point.p99_ms for point in points)),
             Series("p50", "one", tuple(point.p50_ms for point in points)),
         )
         times = [point.at_ms for point in points]
         picture = picture_of(times, series, view.windows, since_ms, log=True)
-        self.query_one("#plot", Plot).show(picture)
+        plot.show(picture)
 
     def subject(self) -> Action | None:
         """Return the command that helps with the selected trouble, or that shows the selected
@@ -211,6 +303,9 @@ class Overview(Page):
         """Open the page of a node, the evidence of a finding, or all details of a trouble."""
         if event.table.id == "nodes":
             self.app.push_screen(NodePage(self.board, event.key))
+            return
+        if event.key == PAST:
+            self.action_earlier()
             return
         troubles = troubles_of(self.board.view, self.board.now_ms())
         trouble = next((each for each in troubles if each.key == event.key), None)
@@ -263,8 +358,8 @@ def fault_text(row: NodeRow) -> str:
 
 
 def worst_first(view: ClusterView) -> list[NodeRow]:
-    """Return the nodes with a trouble first, and otherwise in the order of the ring."""
-    return sorted(view.rows, key=lambda row: not row.troubled)
+    """Return the nodes with a trouble first, and otherwise by their names."""
+    return sorted(view.rows, key=lambda row: (not row.troubled, natural_key(row.id)))
 
 
 def node_row(row: NodeRow, name: Cell) -> table.Row:

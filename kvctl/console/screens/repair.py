@@ -177,7 +177,7 @@ class Repair(Page):
     def _show_trees(self) -> None:
         trees, seen = self.query_one("#trees", Text), self._chosen()
         if seen is None:
-            trees.entitle("Hash trees")
+            trees.entitle("Merkle trees")
             trees.show(wrapped(((NO_TRACE, "dim"),), trees.size.width))
             return
         trace, paths = seen.trace, paths_of(seen.trace)
@@ -185,7 +185,7 @@ class Repair(Page):
         which = f"  path {at + 1} of {len(paths)}" if len(paths) > 1 else ""
         end = "given up" if trace.problem else "repaired" if trace.keys_repaired else "compared"
         ago = span(max(0, self.board.now_ms() - trace.ended_ms))
-        title = f"Hash trees of partition {trace.partition} as they were: {end} {ago} ago"
+        title = f"Merkle trees of partition {trace.partition} as they were: {end} {ago} ago"
         trees.entitle(title, f"● differs  ○ equal{which}")
         trees.show(exchange_lines(seen, paths[at], self._step, *trees.size))
 

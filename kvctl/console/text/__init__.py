@@ -11,6 +11,7 @@ ringpicture.py  that scene as a circle, on a `canvas.py` of half-blocks and brai
 bands.py      circular bands, and which partition an arc shows
 change.py     the ring before and after a change of members
 exchanges.py  the bar of the repair, and one exchange with its caption
+healing.py    the panels of hints and of Merkle repair
 help.py       the keys of a page, and what its words mean, from `words.py`
 figures.py    numbers, sizes and times in the form people read
 summary.py    a whole recording in figures

@@ -22,7 +22,7 @@ REFILL_SHOWN_MS = 120_000
 START_MS = 5_000
 """A fault that ended so long before the start of a node was ended by that start."""
 NO_TRACE = (
-    "No exchange has ended yet. Owners compare the hash trees of their partitions in the background, "
+    "No exchange has ended yet. Owners compare the Merkle trees of their partitions in the background, "
     "and r compares all of them now."
 )
 

@@ -10,14 +10,14 @@ Never: gives the place of a node a meaning: it owns arcs all around.
     inside    the nodes, the way of a key, hints on their way
 
 While the network is split, each side has a ring of its own, as that side sees it. Where there is
-room for one ring only, each node has the number of its side.
+room for one ring only, the nodes stand by sides, and the ring is cut between those.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from itertools import pairwise
+from itertools import pairwise, product
 from typing import NamedTuple
 
 from kvctl.console.text.bands import band_pixels, fair_sample, marked_arcs
@@ -38,6 +38,8 @@ MARGIN = 2
 CARD = 14
 """The width of the text beside the ring that describes a node."""
 NAME_MAX = 8
+NAME_ROOM_MIN = 4
+"""With fewer cells for each node, a ring beside a table has dots in place of names."""
 ARC_PIXELS_MIN = 2.3
 ARCS_A_NODE = 7
 """More arcs than this for each node look like noise. Up to nine nodes have 32, so that a join does not
@@ -56,7 +58,7 @@ class RingStyle(NamedTuple):
     shades: bool = True
     """Whether the terminal has shades of a colour, with which edges are smoothed."""
     bare: bool = False
-    """Whether a table beside the ring names the nodes, so that a small ring need not."""
+    """Whether a table beside the ring names the nodes, so that a small ring need not name all."""
 
 
 class Circle(NamedTuple):
@@ -99,8 +101,8 @@ def ring_lines(scene: RingScene, style: RingStyle) -> list[Line]:
         cards = len(circles) == 1 and circle.x - circle.radius - MARGIN >= CARD
         way = scene.way(circle.reach)
         _band(canvas, scene, circle, style, _lost(scene, circle, by_side=len(circles) > 1))
-        if circle.radius < NAMES_RADIUS_MIN and style.bare:
-            continue
+        if len(circles) == 1:
+            _cuts(canvas, scene, circle)
         _hints(canvas, scene, circle, style.phase)
         if cards:  # first, so that they do not cover the name of the key
             _cards(canvas, scene, circle, way)
@@ -109,11 +111,21 @@ def ring_lines(scene: RingScene, style: RingStyle) -> list[Line]:
             canvas.label(at, f" ▲ p{partition} ", "ground on warn")
         _way(canvas, scene, circle, way, style.width // len(circles))
         _badges(canvas, scene, circle, style, notes=None if cards else way)
-        if not cards and len(circles) == 1:
+        if (
+            not cards
+            and len(circles) == 1
+            and not (style.bare and circle.radius <= NAMES_RADIUS_MIN)
+        ):
             _side_numbers(canvas, scene, circle)
     if len(circles) > 1:
         _sides(canvas, scene, circles)
     return canvas.lines()
+
+
+def node_at(scene: RingScene, style: RingStyle, x: int, row: int) -> str:
+    """The node that stands nearest to a cell; empty if none is drawn."""
+    places = {node: c.place_of(node) for c in _circles(scene, style) for node in c.nodes}
+    return min(places, key=lambda node: math.dist(places[node], (x + 0.5, 2 * row + 1)), default="")
 
 
 def arcs_of(scene: RingScene, radius: int) -> int:
@@ -141,7 +153,10 @@ def _circles(scene: RingScene, style: RingStyle) -> list[Circle]:
         radius = min(style.height, style.width // 2) - MARGIN
         beside = style.width // 2 - MARGIN - CARD
         radius = beside if radius * 0.8 <= beside < radius else radius
-        return [Circle(style.width // 2, style.height, radius, scene.named, scene.live)]
+        if style.bare and radius < NAMES_RADIUS_MIN:
+            radius += 1  # the names inside need the room more than the marks outside
+        nodes = sorted(scene.named, key=lambda node: _side_of(scene, node))
+        return [Circle(style.width // 2, style.height, radius, nodes, scene.live)]
     reach = reached(scene.ring, scene.view.sample.reports)
     width = style.width // len(sides)
     radius = min(style.height - 3, width // 2 - 1) - MARGIN
@@ -155,6 +170,26 @@ def _circles(scene: RingScene, style: RingStyle) -> list[Circle]:
         )
         for i, side in enumerate(sides)
     ]
+
+
+def _side_of(scene: RingScene, node: str) -> int:
+    """The number of a node's side; 0 if it is on none."""
+    return (scene.rows[node].side or 0) if node in scene.rows else 0
+
+
+def _cuts(canvas: Canvas, scene: RingScene, circle: Circle) -> None:
+    """Cut the ring from its middle outwards, between neighbours on different sides of a split."""
+    sides = [_side_of(scene, node) for node in circle.nodes]
+    turns = [at / len(sides) for at, side in enumerate(sides) if side != sides[at - 1]]
+    if scene.view.quorums.split and not turns:  # the other side has no named node
+        turns = [0.0]
+    for turn in turns:
+        for radius in range(int(circle.inner) - 1, circle.radius + MARGIN):
+            x, y = circle.at(turn, radius)
+            for dx, dy in product((-1, 0, 1), repeat=2):
+                canvas.pixels.pop((int(x + dx), int(y + dy)), None)
+        canvas.line((circle.x, circle.y), circle.at(turn, circle.radius + MARGIN), "red")
+        canvas.label(circle.at(turn, circle.radius - 1), "╳", "bad")
 
 
 def _band(
@@ -281,17 +316,25 @@ def _badges(
     """Name the nodes. With `notes` there are no cards, and the most urgent fact is below each name."""
     room = circle.inner * 4 / max(1, len(circle.nodes))
     roles = {stop.node: stop.words for stop in notes or ()}
-    for node in circle.nodes:
+    for node in sorted(circle.nodes, key=lambda node: node == scene.marked):  # that one on top
+        pointer = "▸" if node == scene.marked else ""
         at, (state, tone) = circle.place_of(node), scene.state(node)
         name = _short(show(node), max(3, min(NAME_MAX, int(room))))
         if not style.colour and not scene.large:
             name = f"{scene.letter(node)}:{name}" if room > 6 else scene.letter(node)
-        if node in circle.reach:
-            mark = "▸" if node == scene.selected else " " if room > 5 else ""
+        if style.bare and style.colour and room < NAME_ROOM_MIN and not pointer:
+            is_up = node in circle.reach
+            canvas.label(at, "●" if is_up else "×", scene.colour(node) if is_up else tone)
+        elif node in circle.reach:
+            mark = pointer or (" " if room > 5 else "")
             text, look = f"{mark}{name}{' ' * bool(mark)}", f"ground on {scene.colour(node)}"
-            canvas.label(at, text, look if style.colour else "ground on plain")
+            canvas.label(
+                at,
+                text,
+                look if style.colour and not (pointer and style.bare) else "ground on plain",
+            )
         elif node in scene.rows:
-            canvas.label(at, f"×{name}", tone)
+            canvas.label(at, f"{pointer}×{name}", tone)
         else:
             tone = scene.colour(node)  # that of the arcs which it will take
             canvas.label(at, f"+{name}", tone)

@@ -16,7 +16,7 @@ from kvctl.console.text.figures import count
 from kvctl.console.widgets.tones import COLOURS, Line, fit, text_of, width_of
 from kvctl.facts.health import DOWN, UP
 from kvctl.facts.shape import transfers
-from kvctl.output import show
+from kvctl.output import natural_key, show
 from kvnode.protocol.ring import SLOTS, Ring, hash_slot, partition_of
 
 DOZEN = len(COLOURS)
@@ -57,9 +57,11 @@ class RingScene:
         plan: Ring | None = None,
         strong: bool = False,
         hot: Mapping[int, float] | None = None,
+        marked: str = "",
     ) -> None:
         """`key`, or else `partition`, is marked. `plan` is the ring that a commit would make. A
         `strong` key has no fallbacks. `hot` has the share of the traffic of each hot partition.
+        The `marked` node has a pointer; the `selected` one also has its arcs shown against the rest.
         """
         self.strong = strong
         self.hot = {p: share for p, share in (hot or {}).items() if p < ring.q}
@@ -72,7 +74,9 @@ class RingScene:
         )
         self.index = {node: i for i, node in enumerate(self.nodes)}
         self.large = len(self.nodes) > DOZEN
+        selected = selected or (marked if self.large else "")
         self.selected = selected if selected in self.index else self.nodes[0] * self.large
+        self.marked = marked or self.selected
         self.rows = {str(row.id): row for row in view.rows}
         self.samples: dict[tuple[int, int], list[int]] = {}
         """(partitions, arcs) -> the partition that each arc has shown. The next scene takes it over."""
@@ -91,11 +95,11 @@ class RingScene:
     def named(self) -> list[str]:
         """The nodes that are drawn by name: all, or in a large cluster those that matter now."""
         if not self.large:
-            return self.nodes
+            return sorted(self.nodes, key=natural_key)
         way = [stop.node for stop in self.way(self.live) if stop.role != FALLBACK]
         troubled = [node for node, row in self.rows.items() if row.troubled]
         first = list(dict.fromkeys((self.selected, *way, *troubled)))[:NAMED_MAX]
-        return sorted(first, key=self.index.__getitem__)
+        return sorted(first, key=natural_key)
 
     @cached_property
     def _colours(self) -> dict[str, str]:

@@ -41,7 +41,13 @@ def _of(*names: str, **others: str) -> dict[str, str]:
 
 
 WORDS: Mapping[str, Mapping[str, str]] = {
-    "overview": _of("quorum", "arc", *NODE),
+    "overview": _of("quorum", "arc", *NODE)
+    | {
+        "marked": "the node with ▸ in the table and the ring. The keys for faults act on it.",
+        "equal": "all owners of a partition had the same Merkle root when they were last compared.",
+        "differing": "their roots differ, and not because a write is under way.",
+        "unknown": "a node is silent, or constant writes have prevented a comparison for 30 s.",
+    },
     "ring": _of("quorum", "arc")
     | {
         "fallback": "a node that keeps a write as a hint while an owner is out of reach.",
@@ -57,7 +63,7 @@ WORDS: Mapping[str, Mapping[str, str]] = {
     },
     "repair": _of("exchange")
     | {
-        "hash tree": "each hash stands for all keys below it, so equal hashes end the search.",
+        "Merkle tree": "each hash stands for all keys below it, so equal hashes end the search.",
         "path": "one way from the root to keys that differed. A node records up to four.",
         "WAITING": "exchanges that have not begun yet.",
         "HASHES": "how many hashes of the trees were compared, and KEYS, how many keys.",
@@ -67,7 +73,7 @@ WORDS: Mapping[str, Mapping[str, str]] = {
         "FAILED": "exchanges that ended early. They are tried again.",
         "RECOVERING": "partitions that do not count for quorum reads until they are whole again.",
         "STEP": "how far an exchange is: root, branches, leaves, keys, records.",
-        "LEAVES": "how many leaves of the hash tree it covers.",
+        "LEAVES": "how many leaves of the Merkle tree it covers.",
     },
     "faults": {
         "STATE": "active, or what hinders the end of a fault.",

@@ -8,7 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from kvctl.console.text.ringpicture import RingStyle, flowing, ring_lines, scale_text
+from textual import events
+from textual.message import Message
+
+from kvctl.console.text.ringpicture import RingStyle, flowing, node_at, ring_lines, scale_text
 from kvctl.console.text.ringscene import RingScene, title_of
 from kvctl.console.widgets.pane import Text
 
@@ -17,6 +20,13 @@ FRAME_MS = 250
 
 class RingDrawing(Text):
     """The drawn ring."""
+
+    class NodeClicked(Message):
+        """The user has clicked on a node, or near it."""
+
+        def __init__(self, node: str) -> None:
+            super().__init__()
+            self.node = node
 
     def __init__(self, clock: Callable[[], int], id: str, *, bare: bool = False) -> None:
         """`clock` gives the time in milliseconds by which hints move. `bare`: see `RingStyle`."""
@@ -40,6 +50,13 @@ class RingDrawing(Text):
             self._paint_soon()
         else:
             self._paint(scene)
+
+    def on_click(self, event: events.Click) -> None:
+        """Report the node that is nearest to a click."""
+        place = event.get_content_offset(self)
+        if place is not None and self._scene is not None:
+            style = RingStyle(*self.size, bare=self._bare)
+            self.post_message(self.NodeClicked(node_at(self._scene, style, *place)))
 
     def _paint_soon(self) -> None:
         if not self._due:

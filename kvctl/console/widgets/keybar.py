@@ -22,8 +22,10 @@ LAST = ("help", "quit")
 class KeyBar(Toned):
     """The keys of the page on top."""
 
-    def __init__(self) -> None:
+    def __init__(self, first: tuple[str, ...] = ()) -> None:
+        """`first` has the ids of the keys with which the line begins."""
         super().__init__(id="keys-line")
+        self._ranks: dict[str | None, int] = {key: rank for rank, key in enumerate(first)}
         self._places: list[tuple[int, int, str]] = []
         """For each key, its first cell, the cell after its last, and the key itself."""
 
@@ -47,7 +49,7 @@ class KeyBar(Toned):
         parts: list[Segment] = []
         self._places = []
         at = 0
-        for active in shown.values():
+        for active in sorted(shown.values(), key=self._rank):
             name, text = self._called(active), _described(active)
             if at + cell_len(name) + cell_len(text) + 3 > room:
                 break
@@ -57,6 +59,9 @@ class KeyBar(Toned):
         for name, text, key in right:
             at = self._put(parts, at, name, text, key)
         return self.painted(Strip(parts).adjust_cell_length(width))
+
+    def _rank(self, active: ActiveBinding) -> int:
+        return self._ranks.get(active.binding.id, len(self._ranks))
 
     def _put(self, parts: list[Segment], at: int, name: str, text: str, key: str) -> int:
         size = cell_len(name) + cell_len(text) + 3

@@ -1,4 +1,4 @@
-"""The line above the keys: the names of all screens.
+"""The line above the keys: the names of the main screens, and "more" for a list of all.
 
 Promises: the open screen is in brackets; a click on a name opens that screen. Never: is wider than
 the terminal: names shrink to their numbers.
@@ -10,12 +10,12 @@ from textual import events
 from textual.message import Message
 from textual.strip import Strip
 
-from kvctl.console.keymap import SCREEN_TABS
+from kvctl.console.keymap import SCREEN_TABS, ScreenTab
 from kvctl.console.widgets.tones import Span, Toned
 
-ROOMY, TIGHT, BARE = " {0.number} {0.name} ", " {0.number}{0.name}", " {0.number}"
-FORMS = ((ROOMY, None), (TIGHT, 8), (TIGHT, 3), (TIGHT, 1), (TIGHT, 0), (BARE, None), (BARE, 0))
-"""From the widest on: the form of a name, and the length of one whose key is its first letter."""
+MORE = "more"
+FORMS = (" {key} {name} ", " {key} {name}", " {key}{name}")
+"""The forms of a name, from the widest on."""
 
 
 class ScreenNames(Toned):
@@ -59,23 +59,24 @@ def _numbered(cell: Span) -> tuple[Span, ...]:
     text, tone = cell
     if tone == "head":
         return (cell,)
-    return ((text[:2], "accent"), (text[2:], tone))
+    end = 3 if text.startswith(" ^") else 2
+    return ((text[:end], "accent"), (text[end:], tone))
 
 
 def places(here: str, width: int) -> list[tuple[str, Span]]:
     """Return the name and the text of each screen, in the longest form that fits."""
-    found: list[tuple[str, Span]] = []
-    for form, letters in FORMS:
-        gap = " " if form == TIGHT else ""  # the names have no blank after them there
-        found = []
-        for tab in SCREEN_TABS:
-            text, title = form.format(tab), f"{tab.number} {tab.name}"
-            if letters is not None and tab.number.isalpha():
-                title = tab.name.capitalize()[: letters or int(tab.name == here)]
-                text = f" {title}".rstrip()
-            found.append(
-                (tab.name, (f"{gap}[{title}]", "head") if tab.name == here else (text, "dim"))
-            )
-        if sum(len(text) for _, (text, _) in found) <= width:
-            break
-    return found
+    main = [tab for tab in SCREEN_TABS if tab.is_main or tab.name == here]
+    numbered = [tab for tab in SCREEN_TABS if tab.number.isdigit() or tab.name == here]
+    more = (MORE, (f" ^p {MORE}", "dim"))
+    lines = [[*(_place(tab, form, here) for tab in main), more] for form in FORMS]
+    lines += [[_place(tab, " {key}", here) for tab in tabs] for tabs in (SCREEN_TABS, numbered)]
+    fitting = (line for line in lines if sum(len(text) for _, (text, _) in line) <= width)
+    return next(fitting, lines[-1])
+
+
+def _place(tab: ScreenTab, form: str, here: str) -> tuple[str, Span]:
+    if tab.name == here:
+        gap = "" if form.endswith(" ") else " "
+        return tab.name, (f"{gap}[{tab.number} {tab.label}]", "head")
+    name = tab.label.removeprefix(tab.number) if form == FORMS[-1] else tab.label
+    return tab.name, (form.format(key=tab.number, name=name), "dim")

@@ -70,6 +70,11 @@ def text_of(cell: Cell) -> str:
     return clean(cell if isinstance(cell, str) else cell[0])
 
 
+def line_width(line: Line) -> int:
+    """Return the width of a line."""
+    return sum(width_of(text_of(cell)) for cell in line)
+
+
 def widest(cells: Iterable[Cell]) -> int:
     """Return the width of the widest cell. This is quick if all cells are plain."""
     texts = [cell if isinstance(cell, str) else cell[0] for cell in cells]

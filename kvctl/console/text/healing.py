@@ -1,0 +1,192 @@
+"""The two panels of the overview that show healing: hinted handoff and Merkle repair. Pure.
+
+Promises: each state has a shape of its own, so colour is not needed; a single differing partition
+shows at every size. Never: counts anything itself: see `kvctl/facts/handoff.py` and `roots.py`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from kvctl.console.model.view import ClusterView, SeenTrace
+from kvctl.console.text.figures import count, span
+from kvctl.console.widgets.tones import Cell, Line, cut_middle, fit, joined, line_width, widest
+from kvctl.facts.handoff import RESULT_MS, Handoff
+from kvctl.facts.roots import DIFFERING, EQUAL, UNKNOWN
+from kvctl.output import natural_key, show
+from kvctl.render.merkle import counted
+
+REPAIRED = "+"
+"""An equal partition in which keys were repaired in the last minute."""
+MARKS = {
+    EQUAL: ("■", "good"),
+    REPAIRED: ("◆", "accent"),
+    DIFFERING: ("×", "bad"),
+    UNKNOWN: ("·", "dim"),
+}
+STATE_WORDS = {EQUAL: "equal", DIFFERING: "differing", UNKNOWN: "unknown"}
+BAR_CELLS_MIN, BAR_CELLS_MAX = 6, 40
+NAME_CELLS_MAX = 12
+MAP_ROWS_MAX = 4
+
+
+def first_fitting(forms: Sequence[Line], width: int) -> Line:
+    """The first form of a line that fits, or else the last one."""
+    return next((form for form in forms if line_width(form) <= width), forms[-1])
+
+
+# ---- hinted handoff ----------------------------------------------------------------------------
+
+
+def handoff_title(view: ClusterView) -> str:
+    """The title, which names the nodes whose hints cannot be counted."""
+    silent = [show(row.id) for row in view.rows if not row.fresh]
+    if not silent:
+        return "Hints"
+    names = ",".join(silent) if len(silent) <= 3 else f"{len(silent)} nodes"
+    return f"Hints · those kept on {names} are unknown"
+
+
+def handoff_lines(view: ClusterView, width: int, height: int, advice: Line) -> list[Line]:
+    """A line for each owner, or only their counts if there are too many. `advice` fills an empty
+    panel.
+    """
+    if not any(row.fresh for row in view.rows):
+        return [(("unknown: no node answers", "dim"),)]
+    handoffs = sorted(view.handoffs, key=lambda handoff: natural_key(handoff.owner))
+    if not handoffs:
+        return [(("None wait. ", "dim"), *advice)]
+    active = [handoff for handoff in handoffs if handoff.ended_ms is None]
+    shown = handoffs if len(handoffs) <= height else active or handoffs
+    if len(shown) <= height:
+        names = [cut_middle(show(handoff.owner), NAME_CELLS_MAX) for handoff in shown]
+        return [
+            _progress(fit(name, widest(names)), [handoff], width)
+            for name, handoff in zip(names, shown, strict=True)
+        ]
+    together = _progress(f"{len(handoffs)} nodes", handoffs, width)
+    if not active or (height == 1 and any(handoff.reachable for handoff in active)):
+        return [together]
+    return [*_counts(active, width, height), together][:height]
+
+
+def _progress(name: str, handoffs: Sequence[Handoff], width: int) -> Line:
+    waiting = sum(handoff.waiting for handoff in handoffs)
+    unknown = sum(handoff.unknown for handoff in handoffs)
+    delivered = sum(handoff.delivered for handoff in handoffs)
+    total = sum(handoff.total for handoff in handoffs)
+    head: Line = (("for ", "dim"), (f"{name} ", "bright"))
+    left: list[Cell] = []
+    if waiting:
+        left.append((f" {count(waiting)} waiting", "warn"))
+    if unknown:
+        left.append((f" {count(unknown)} unknown", "dim"))
+    if left and not delivered and not any(handoff.reachable for handoff in handoffs):
+        reason = " until in reach" if not unknown else ""
+        return first_fitting([(*head, *left, (reason, "dim")), (*head, *left)], width)
+    done = (f" {count(delivered)} of {count(total)} delivered", "good")
+    room = width - line_width(head)
+    rest = (",", *left) if left else ()
+    forms = [(done, *rest), ((f" {count(delivered)} delivered", "good"), *rest), left or (done,)]
+    text = first_fitting(forms, room - BAR_CELLS_MIN)
+    cells = max(0, min(room - line_width(text), width // 3, BAR_CELLS_MAX))
+    full = cells * delivered // max(1, total)
+    return (*head, ("━" * full, "good"), ("─" * (cells - full), "faint"), *text)
+
+
+def _counts(handoffs: Sequence[Handoff], width: int, height: int) -> list[Line]:
+    lines: list[list[Cell]] = [[("for", "dim")]]
+    for handoff in handoffs:
+        number = count(handoff.waiting) + ("+?" if handoff.unknown else "")
+        entry = ((f" {show(handoff.owner)}:", "bright"), (number, "warn"))
+        if line_width((*lines[-1], *entry)) > width and len(lines) < height:
+            lines.append(["   "])
+        lines[-1] += entry
+    return [*lines]
+
+
+# ---- Merkle repair -----------------------------------------------------------------------------
+
+
+def recent_repairs(view: ClusterView) -> list[SeenTrace]:
+    """The exchanges that have repaired keys in the last minute, oldest first."""
+    return [
+        seen
+        for seen in view.traces
+        if seen.trace.keys_repaired and view.at_ms - seen.ended_ms < RESULT_MS
+    ]
+
+
+def repaired_text(view: ClusterView) -> str:
+    """How many keys the exchanges of the last minute have repaired; empty if none."""
+    keys = sum(point.repaired for point in view.points if view.at_ms - point.at_ms < RESULT_MS)
+    return f"{counted(keys, 'key')} repaired in the last minute" if keys else ""
+
+
+def merkle_title(view: ClusterView) -> str:
+    """The title, which says if repair is paused."""
+    repairs = [row.current.repair for row in view.rows if row.current is not None]
+    if any(repair is not None and repair.paused for repair in repairs):
+        return "Merkle repair · paused"
+    return f"Merkle repair · {count(view.ring.q)} partitions" if view.ring else "Merkle repair"
+
+
+def map_rows(partitions: int, width: int) -> int:
+    """The rows of a map with a cell for each partition; 0 if it would be too large."""
+    rows = -(-partitions // _map_columns(width))
+    return rows if rows <= MAP_ROWS_MAX else 0
+
+
+def _map_columns(width: int) -> int:
+    return 1 << max(1, width).bit_length() - 1
+
+
+def merkle_lines(view: ClusterView, width: int, height: int, advice: Line) -> list[Line]:
+    """The partitions as a map, or as a bar where that has no room, and the last result. `advice`
+    stands in for a result.
+    """
+    states, repairs = view.partition_states, recent_repairs(view)
+    if not states:
+        return [(("unknown: no node answers", "dim"),)]
+    result = _result(repairs[-1], view.at_ms, width) if repairs else advice
+    counts = [
+        (MARKS[state], f"{count(states.count(state))} {word}")
+        for state, word in STATE_WORDS.items()
+        if state in states or height > 2
+    ]
+    if height <= 2:
+        words = [(f" {text}", tone) for (_, tone), text in counts]
+        return [(*_bar(states, width - line_width(words)), *words), result]
+    legend: list[Cell] = [cell for mark, text in counts for cell in (mark, f" {text}  ")]
+    if not 0 < map_rows(len(states), width) <= height - 2:
+        return [_bar(states, width), legend, result]
+    marks, columns = [MARKS[state] for state in states], _map_columns(width)
+    for seen in repairs:
+        if states[seen.trace.partition : seen.trace.partition + 1] == EQUAL:
+            marks[seen.trace.partition] = MARKS[REPAIRED]
+    if MARKS[REPAIRED] in marks:
+        legend += [MARKS[REPAIRED], " just repaired"]
+    return [
+        *(joined(marks[at : at + columns]) for at in range(0, len(marks), columns)),
+        legend,
+        result,
+    ]
+
+
+def _bar(states: str, width: int) -> Line:
+    """Each state that occurs gets its share of the width, and one cell at least."""
+    cells = {s: max(1, states.count(s) * width // len(states)) for s in STATE_WORDS if s in states}
+    cells[max(cells, key=cells.__getitem__)] += width - sum(cells.values())
+    return [(MARKS[state][0] * size, MARKS[state][1]) for state, size in cells.items()]
+
+
+def _result(seen: SeenTrace, now_ms: int, width: int) -> Line:
+    trace = seen.trace
+    keys = (f"repaired {counted(trace.keys_repaired, 'key')}", "accent")
+    where = f" in partition {trace.partition}"
+    pair = f" ({show(trace.node)}, {show(trace.peer)})"
+    cost = f" by {count(trace.nodes_compared)} hashes"
+    among = f" of about {count(seen.keys)}" if seen.keys > trace.keys_repaired else ""
+    ago = (f", {span(max(0, now_ms - seen.ended_ms))} ago", "dim")
+    middles = (among + where + pair + cost, where + pair + cost, where + cost, cost, "")
+    return first_fitting([(keys, middle, ago) for middle in middles], width)
