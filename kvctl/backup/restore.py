@@ -140,6 +140,7 @@ def _resumed(
         )
         raise Refused(text, f"restore that one again, or {WIPE}")
     same = [each for each in noted if each.stamp == found.stamp]
+    found = replace(found, time=max(each.time for each in same))
     if any(each.finished and each.loading for each in same):
         return replace(found, blocks=manifest.counts.blocks, loading=True, finished=True)
     known = len(same) == len(states) and all(each.epoch == ring.epoch for each in same)

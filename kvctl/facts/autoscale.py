@@ -1,7 +1,7 @@
 """The policy of the autoscaler: should the cluster grow, shrink, or stay as it is, and why? Pure.
 
 Promises: nothing begins while a member is suspect, down or silent, while partitions move, while
-changes are staged, or before the cool-down is over. One change is made at a time, within the
+changes are staged, during a restore, or before the cool-down is over. One change is made at a time, within the
 limits, and at least n members stay. A change never calls for its opposite: the cluster shrinks only
 if one member fewer would not be too full. Where racks go before balance, the load is that of the
 members of the busiest rack, and no member leaves that the racks need. Never: acts.
@@ -25,6 +25,7 @@ from kvctl.facts.racks import busiest
 from kvctl.facts.replicacount import positions
 from kvctl.facts.shape import leave_space_problems, progress
 from kvctl.facts.tombstones import tombstone_bytes
+from kvnode.protocol.backup.restores import UNFINISHED
 from kvnode.protocol.requests import Change, ClusterReport
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.shares import racks_suffice
@@ -99,6 +100,8 @@ class Observation(Struct, frozen=True, kw_only=True):
     """Whether all members have a ring of the same epoch."""
     moving: str = ""
     """What is on its way, as a sentence. Empty if nothing is."""
+    restoring: bool = False
+    """Whether a member knows of an unfinished restore."""
     staged: int = 0
     """How many changes are staged, by anybody."""
     bytes: int
@@ -151,6 +154,8 @@ def _obstacle(seen: Observation, limits: Limits, changed_s: float) -> Decision |
     """The decision to wait, if nothing may begin now."""
     if seen.odd:
         return Decision(Do.WAIT, "unwell", f"{', '.join(seen.odd)}: every member must be up first")
+    if seen.restoring:
+        return Decision(Do.WAIT, "restoring", UNFINISHED)
     if seen.moving:
         return Decision(Do.WAIT, "moving", seen.moving)
     if not seen.agreed:
@@ -308,6 +313,7 @@ class LoadMeter:
         racked = racks_suffice(members, copies)
         sizes = [some for some in (members, members[:-1]) if racked and some]
         return Observation(
+            restoring=any(report.problem == UNFINISHED for report in reports_of(cluster)),
             now_s=now_s,
             n=ring.n,
             members=tuple(m.id for m in members),

@@ -58,6 +58,7 @@ from kvnode.core.transactions.paged.backlogs import StreamBacklogs
 from kvnode.core.transfer.wiring import Transfers
 from kvnode.core.values.hashtree import span_of
 from kvnode.protocol import messages as m
+from kvnode.protocol.backup.restores import UNFINISHED
 from kvnode.protocol.history import Probe, ProbeReply
 from kvnode.protocol.ring import Member, Partition, Ring
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
@@ -123,10 +124,12 @@ class Node:
         self.backlogs = StreamBacklogs(local, tasks, self._reception.transactions.queue.evaluator)
         self._wire_healing()
         self._wire_topology(ballots, as_member, keys=lambda: vitals().live_rows)
+        self._restorer = Restorer(local, lambda: vitals().live_rows)
         self._declarations = Declarations(
             local,
             self.shaping.annotations.merge,
             self._on_declared,
+            self._restorer.learn,
             new_disk=not (founded or local.store.fact(WHOLE) or local.store.fact(HISTORY)),
         )
         self._wire_operations(vitals, breakable)
@@ -283,7 +286,6 @@ class Node:
     def _wire_operations(self, vitals: Vitals, breakable: Breakable | None) -> None:
         self.fault_desk: FaultDesk = FaultDesk(self._local, breakable, self._on_faults)
         self.snapshots = OpenSnapshots(self._local, self.hints.kept.copies)
-        self._restorer = Restorer(self._local, lambda: vitals().live_rows)
         self._observer = Observer(
             self._local,
             vitals,
@@ -648,7 +650,7 @@ class Node:
             unsupported=self._local.unsupported.views(),
             faults=self.fault_desk.faults,
             writable=report.writable and not standing.restoring,
-            problem=standing.refusal or report.problem,
+            problem=UNFINISHED if standing.restoring else standing.refusal or report.problem,
             roots=tuple(m.RootHash(p, tree.hash(span_of(p, routes.ring.q))) for p in owned),
         )
 

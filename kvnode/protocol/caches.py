@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.protocol.annotations import Annotation, Annotations, latest
+from kvnode.protocol.backup.restores import RestoreProgress
 from kvnode.protocol.notifications import DoorRequest
 from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.wire import Rid, Wire
@@ -28,6 +29,7 @@ class AskDeclarations(Wire, frozen=True, tag=251):
     rules = Rules(Role.NODE, EpochRule.NONE, control=True)
 
     rid: Rid
+    wants_restore: bool = False
 
 
 class MemberDeclarations(Wire, frozen=True, tag=252):
@@ -39,6 +41,8 @@ class MemberDeclarations(Wire, frozen=True, tag=252):
     entries: Annotations
     complete: bool
     """False if its disk may have lost some that it had acknowledged."""
+    restore: RestoreProgress | None = None
+    """The last restore that it knows of, if that was asked for."""
 
 
 class RenewDeclarations(DoorRequest, frozen=True):

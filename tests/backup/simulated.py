@@ -9,7 +9,7 @@ from kvctl.backup.file import BackupReader
 from kvctl.backup.restore import plan_restore, restore
 from kvctl.scenarios import tools
 from kvctl.scenarios.tools import KVCTL, file_of
-from kvnode.protocol.backup.restores import BackupEntry
+from kvnode.protocol.backup.restores import BackupEntry, BackupValue, RestoreRows
 from kvnode.sim.world.network import Weather
 from kvnode.sim.world.world import World
 
@@ -52,3 +52,32 @@ def load(members: SimMembers | World, entries: list[BackupEntry]) -> int:
 def rows_sent(world: World) -> int:
     """How many rows the nodes have sent for backups."""
     return sum(node.local.counters["snapshot_rows"] for node in world.nodes.values())
+
+
+def value(data: bytes | None, expires_at: int = 0, meta: int = 0) -> BackupValue:
+    return BackupValue(data, expires_at, meta)
+
+
+ENTRIES = [
+    BackupEntry(b"k%02d" % n, None, (value(b"%d" % n),))
+    if n % 2
+    else BackupEntry(b"k%02d" % n, value(b"%d" % n), ())
+    for n in range(20)
+]
+
+
+class Interrupted(Exception):
+    """kvctl has ended."""
+
+
+def interrupt() -> None:
+    raise Interrupted
+
+
+def at_block(number: int, act):
+    def before(requests):
+        request = next(iter(requests.values()))
+        if isinstance(request, RestoreRows) and request.number == number:
+            act()
+
+    return before

@@ -16,7 +16,6 @@ from kvnode import config
 from kvnode.config import Settings
 from kvnode.protocol.backup.restores import (
     BackupEntry,
-    BackupValue,
     BeginRestore,
     EndRestore,
     RestoreRows,
@@ -24,43 +23,24 @@ from kvnode.protocol.backup.restores import (
 from kvnode.protocol.messages import Error, Get, Put, Written
 from kvnode.protocol.transactions import HOLD
 from kvnode.protocol.types import DEFAULT, STRONG, Intent, pack_meta
-from tests.backup.simulated import SimMembers, back_up, load, values_of
+from tests.backup.simulated import (
+    ENTRIES,
+    Interrupted,
+    SimMembers,
+    at_block,
+    back_up,
+    interrupt,
+    load,
+    value,
+    values_of,
+)
 from tests.harness.sim.dialogue import ask
 from tests.harness.sim.guarding import world_of
-
-
-def value(data: bytes | None, expires_at: int = 0, meta: int = 0) -> BackupValue:
-    return BackupValue(data, expires_at, meta)
-
-
-ENTRIES = [
-    BackupEntry(b"k%02d" % n, None, (value(b"%d" % n),))
-    if n % 2
-    else BackupEntry(b"k%02d" % n, value(b"%d" % n), ())
-    for n in range(20)
-]
 
 
 @pytest.fixture(autouse=True)
 def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(config, "BACKUP_BLOCK_BYTES", 20)
-
-
-class Interrupted(Exception):
-    """kvctl has ended."""
-
-
-def interrupt() -> None:
-    raise Interrupted
-
-
-def at_block(number: int, act):
-    def before(requests):
-        request = next(iter(requests.values()))
-        if isinstance(request, RestoreRows) and request.number == number:
-            act()
-
-    return before
 
 
 @pytest.mark.parametrize(("nodes", "n"), [(1, 1), (4, 3), (7, 5)])
@@ -196,19 +176,6 @@ def test_a_delete_at_the_last_moment_hides_no_restored_key() -> None:
     load(SimMembers(world, delete), ENTRIES)
 
     assert ask(world, "n2", "GET k01") == [b"1"]
-
-
-def test_a_key_that_is_written_by_way_of_a_new_disk_meanwhile_stops_it() -> None:
-    """That node knows nothing of the interrupted restore, and serves."""
-    world = world_of(3)
-    with pytest.raises(Interrupted):
-        load(SimMembers(world, at_block(1, interrupt)), ENTRIES)
-    world.wipe("n1")
-    world.restart("n1")
-    world.run_until(lambda: ask(world, "n1", "INCR k18") == [1], 120_000)
-
-    with pytest.raises(Refused, match="a client has written b'k18' since the restore began"):
-        load(world, ENTRIES)
 
 
 @pytest.mark.parametrize("written", [None, b"old"])

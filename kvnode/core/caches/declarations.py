@@ -8,7 +8,8 @@ while nothing depends on the answer. Input: the questions of ports and members, 
     complete   a majority has, once                              readiness; counting in a majority
     current    a majority has, and was asked within the lease    memcached commands; evictions
 
-See docs/internals/caches.md "Declarations".
+See docs/internals/caches.md "Declarations". The same answers tell a new disk of an unfinished restore
+(docs/internals/backups.md "Guarding an unfinished restore").
 """
 
 from __future__ import annotations
@@ -27,6 +28,12 @@ from kvnode.core.state.dispatch import Handled, from_client, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.members import Inquiry
 from kvnode.protocol.annotations import Annotations
+from kvnode.protocol.backup.restores import (
+    RESTORE_PROTOCOL,
+    UNFINISHED,
+    UNNAMED_RESTORE,
+    RestoreProgress,
+)
 from kvnode.protocol.caches import (
     DECLARATIONS_PROTOCOL,
     AskDeclarations,
@@ -60,6 +67,7 @@ class Declarations:
         local: Local,
         merge: Callable[[Annotations], None],
         on_learnt: Callable[[], None],
+        on_restores: Callable[[list[RestoreProgress], bool], None],
         *,
         new_disk: bool,
     ) -> None:
@@ -67,6 +75,7 @@ class Declarations:
         self._caches = local.caches
         self._merge = merge
         self._on_learnt = on_learnt
+        self._on_restores = on_restores
         self._renewals: deque[Renewal] = deque()
         self._inquiries = 0
         self._asked_at: Millis = -NO_TIMER
@@ -93,13 +102,18 @@ class Declarations:
 
     def on_ask_declarations(self, sender: NodeId, ask: AskDeclarations) -> None:
         """Tell a member what this node knows. It may have seen the end of an upgrade before this node."""
-        answer = MemberDeclarations(ask.rid, self._caches.entries, self._counts)
+        restore = self._local.standing.restore if ask.wants_restore else None
+        answer = MemberDeclarations(ask.rid, self._caches.entries, self._counts, restore)
         self._local.outbox.tell(sender, answer)
 
     @property
     def _counts(self) -> bool:
         """A disk that may yet turn out to be a copy vouches for nothing."""
         return self._caches.complete and self._local.standing.known
+
+    @property
+    def _wants_restore(self) -> bool:
+        return not self._caches.complete or self._local.standing.follows_restore
 
     def on_renew(self, client: Address, request: RenewDeclarations) -> None:
         """A port wants the members asked afresh."""
@@ -126,9 +140,9 @@ class Declarations:
             self._ask()
 
     def on_tick(self, now: Millis) -> None:
-        """Ask while this disk is incomplete, or the lease is in use."""
+        """Ask while this disk is incomplete or awaits the end of a restore, or the lease is in use."""
         caches = self._caches
-        if caches.complete and not (caches.wanted or self._renewals):
+        if not (self._wants_restore or caches.wanted or self._renewals):
             return
         self._enter(self._state)
         while self._renewals and self._renewals[0].deadline <= now:
@@ -146,12 +160,15 @@ class Declarations:
         self._inquiries += 1
         self._asked_at = local.now
         self._caches.wanted = False
-        upgraded = local.protocol >= DECLARATIONS_PROTOCOL
+        wants_restore = self._wants_restore
+        upgraded = local.protocol >= (RESTORE_PROTOCOL if wants_restore else DECLARATIONS_PROTOCOL)
         inquiry: Inquiry[Any] = Inquiry(
             nodes=local.routes.others,
-            question=lambda rid, _: AskDeclarations(rid) if upgraded else Report(rid),
+            question=lambda rid, _: (
+                AskDeclarations(rid, wants_restore) if upgraded else Report(rid)
+            ),
             kind=MemberDeclarations if upgraded else Reported,
-            then=partial(self._on_ended, self._inquiries),
+            then=partial(self._on_ended, self._inquiries, wants_restore),
             deadline=local.now + config.FRONT_TIMEOUT_MS,
             enough=self._has_enough,
             skip=local.peers.suspected,
@@ -172,13 +189,19 @@ class Declarations:
         needed = majority(len(self._local.routes.members)) if self._caches.learnt else 1
         return self._complete_in(inquiry) >= needed
 
-    def _on_ended(self, number: int, inquiry: Inquiry[Any]) -> None:
+    def _on_ended(self, number: int, wanted_restore: bool, inquiry: Inquiry[Any]) -> None:
         local, caches = self._local, self._caches
-        for answer in self._answers_in(inquiry):
+        if self._wants_restore and not wanted_restore:
+            return  # the disk was found to be a copy meanwhile, and has asked again
+        answers = self._answers_in(inquiry)
+        for answer in answers:
             if answer.entries != caches.entries:
                 self._merge(answer.entries)
         silent = set(local.routes.others) - inquiry.answers.keys() - self._waived
-        if not silent or self._complete_in(inquiry) > len(silent):
+        conclusive = not silent or self._complete_in(inquiry) > len(silent)
+        if self._wants_restore:
+            self._on_restores([answer.restore for answer in answers if answer.restore], conclusive)
+        if conclusive:
             self._waived = frozenset()
             lease = inquiry.began + config.DECLARATIONS_LEASE_MS
             caches.current_until = max(caches.current_until, lease)
@@ -230,6 +253,6 @@ def _as_answer(answer: MemberDeclarations | Reported) -> MemberDeclarations:
     """During an upgrade the declarations are taken from a member's report."""
     if isinstance(answer, MemberDeclarations):
         return answer
-    return MemberDeclarations(
-        answer.rid, answer.report.annotations or (), not answer.report.recovering
-    )
+    report = answer.report
+    restore = UNNAMED_RESTORE if report.problem == UNFINISHED else None
+    return MemberDeclarations(answer.rid, report.annotations or (), not report.recovering, restore)

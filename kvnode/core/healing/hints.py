@@ -31,6 +31,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.values.store import Hint, Unreadable
 from kvnode.core.values.versions import NO_ACTOR, Held, merge_held
+from kvnode.protocol.backup.restores import UNFINISHED
 from kvnode.protocol.messages import (
     DeliverHints,
     Done,
@@ -186,6 +187,8 @@ class Hints:
         local, outbox = self._local, self._outbox
         if order.deadline < local.steady:
             return outbox.send(sender, ReplicaRefused(order.rid, "its deadline has passed"))
+        if local.standing.restoring and not order.since:
+            return outbox.send(sender, ReplicaRefused(order.rid, UNFINISHED))
         outside = local.routes.ring.member(order.owner) is None or local.me in local.routes.leaving
         if order.owner == local.me or outside:
             return outbox.send(
@@ -215,6 +218,9 @@ class Hints:
 
     def on_read_hint(self, sender: NodeId, ask: ReadHint) -> None:
         """Say what is kept of a key for its owners."""
+        if self._local.standing.restoring:
+            self._outbox.send(sender, ReplicaRefused(ask.rid, UNFINISHED))
+            return
         held = self.record(ask.key)
         # An ack, because the hint may not be durable yet.
         self._outbox.ack(sender, ReplicaRead(ask.rid, held.blob if held is not None else b""))

@@ -1,9 +1,10 @@
 """Restores: this node stores its share of a backup, block by block, straight from kvctl.
 
-Promises: from the beginning of a restore to its end the node serves no client, whatever restarts come
-between. A block is noted once all its rows are durable. Every owner makes the same versions of a key, however
+Promises: from the beginning of a restore to its end the node serves no client, through whichever node it
+comes, and whatever restarts come between.
+A block is noted once all its rows are durable. Every owner makes the same versions of a key, however
 often it is sent. Never: begins on a node that has live keys.
-Input: AskRestore, BeginRestore, RestoreRows, RestoreBlock, EndRestore, ticks.
+Input: AskRestore, BeginRestore, RestoreRows, RestoreBlock, EndRestore, the restores of other members, ticks.
 
 No round of consensus chooses a restored register. None is needed: all owners accept the same value,
 and nobody proposes another one before they have. The versions are dated by the restore, so they stand
@@ -31,6 +32,8 @@ from kvnode.core.values.restored import restored_ballot, restored_rows
 from kvnode.core.values.rowfile import FileRows, decode_rows, encode_rows
 from kvnode.core.values.store import Unreadable
 from kvnode.protocol.backup.restores import (
+    UNFINISHED,
+    UNNAMED_RESTORE,
     AskRestore,
     BeginRestore,
     EndRestore,
@@ -40,7 +43,6 @@ from kvnode.protocol.backup.restores import (
     RestoreState,
 )
 from kvnode.protocol.messages import Done, Error, Failed
-from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.ring import SLOTS, hash_slot
 from kvnode.protocol.types import (
     Ballot,
@@ -54,11 +56,6 @@ from kvnode.protocol.types import (
 
 RESTORE = "restore"
 """The name of the fact that keeps the progress, and of the reason for which clients are refused."""
-UNFINISHED = "a backup is being restored; if that was interrupted, run kvctl backup restore again"
-
-
-class WrittenMeanwhile(Exception):
-    """A client has written a key since the restore began, by way of a node that knew nothing of it."""
 
 
 class RestoreRun:
@@ -138,6 +135,9 @@ class Restorer:
             return self._refuse(client, ask.rid, "it is not empty")
         if self._local.clock.too_far_ahead(progress.time):
             return self._refuse(client, ask.rid, "its clock is more than a minute behind another")
+        if progress.epoch != self._local.routes.epoch:
+            # A member that kvctl does not know may have been told already that there is no restore.
+            return self._refuse(client, ask.rid, "the ring has changed")
         if ask.has_groups:
             self._local.paged_keys.note_groups()
         self._run = None
@@ -220,23 +220,16 @@ class Restorer:
                 self._replace_register(key, rows.registers.get(key, b"")[HEAD_BYTES:], run.progress)
         except Unreadable:
             run.failure = "its disk has a damaged row"
-        except WrittenMeanwhile as error:
-            why = (
-                f"a client has written {client_key(error.args[0])[:100]!r} since the restore began"
-            )
-            run.failure = f"{why}: start all nodes on empty directories"
         return not run.failure
 
     def _replace_register(self, key: bytes, record: bytes, progress: RestoreProgress) -> None:
         """Accept a value over a tombstone, a lock or a promise. Without a record the key is eventual,
-        and nothing in its register may hide or lock it. Raises `WrittenMeanwhile`.
+        and nothing in its register may hide or lock it.
         """
         register = for_ballots(self._outbox, self._local.routes.partition(key), key)
         promised = max(register.promised, self._local.promises.in_memory(key))
         old = decode_record(register.value)[0] if register.value else None
         time, actor = own = restored_ballot(progress)
-        if old and old.value is not None and old.time > progress.time and old.actor != actor:
-            raise WrittenMeanwhile(key)
         if not record and (old is None or (old.time < progress.time and vacant((old,)))):
             return
         record = record or encode_record((Version(0, 0, {}, None),))
@@ -256,6 +249,26 @@ class Restorer:
             self._local.event("backup", f"a restore has ended after {progress.blocks} blocks")
         self._outbox.ack(client, Done(ask.rid, 0))
 
+    def learn(self, restores: list[RestoreProgress], conclusive: bool) -> None:
+        """Adopt the latest restore that members have told, without its blocks.
+
+        conclusive: whether enough members have answered that one would know of any restore.
+        """
+        own = self._progress
+        latest = max(restores, key=_stage, default=None)
+        if latest is None:
+            if conclusive and own == UNNAMED_RESTORE:
+                self._note(replace(UNNAMED_RESTORE, finished=True))
+            return
+        for progress in restores:
+            if progress.stamp == latest.stamp and progress.finished:
+                latest = replace(latest, finished=True)
+        if own is None or _supersedes(latest, own):
+            if not (latest.finished or self._local.standing.restoring):
+                self._local.event("backup", "a restore is not finished: this node refuses clients")
+            self._run = None
+            self._note(replace(latest, epoch=0, blocks=0))
+
     def on_tick(self, now: Millis) -> None:
         """Keep the time of the restore in the past: it is of the fastest clock, and new writes are not."""
         standing = self._local.standing
@@ -269,9 +282,24 @@ class Restorer:
 
     def _refuse_clients(self) -> None:
         standing = self._local.standing
+        standing.restore = self._progress
         standing.restoring = self._progress is not None and not self._progress.finished
         standing.restored_at = self._progress.time if self._progress else 0
         standing.refuse(RESTORE, UNFINISHED if standing.restoring else "")
 
     def _refuse(self, client: ClientId, rid: int, why: str) -> None:
         self._outbox.send(client, Failed(rid, self._local.routes.epoch, Error.REFUSED, why))
+
+
+def _stage(progress: RestoreProgress) -> tuple[int, bool]:
+    """Orders restores, and the steps of one: the second `BeginRestore` brings a later time."""
+    return progress.time, progress.loading
+
+
+def _supersedes(other: RestoreProgress, own: RestoreProgress) -> bool:
+    """Whether another member's restore replaces this node's own."""
+    if other.stamp == own.stamp and (own.finished or other.finished):
+        return not own.finished
+    if own.epoch and not own.finished:
+        return False  # kvctl has begun it here
+    return _stage(other) > _stage(own)

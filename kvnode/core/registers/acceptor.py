@@ -2,9 +2,9 @@
 
 Promises: no acceptance leaves before it is durable, and no promise before it or a ceiling above it is
 (`state/promises.py`). None is ever taken back; no ballot is acted on after its deadline. Never: votes while
-this node may have lost a vote, or with a damaged register; decodes a value: its proposer has made it, and
-a checksum covers its way here. Input: PrepareRegisters, AcceptRegisters, ProposeRegisters,
-StageRegisters, AdvanceRegisters, ReadRegister.
+this node may have lost a vote, during a restore, or with a damaged register; decodes a value:
+its proposer has made it, and a checksum covers its way here. Input: PrepareRegisters, AcceptRegisters,
+ProposeRegisters, StageRegisters, AdvanceRegisters, ReadRegister.
 
 A register is kept apart from the key's versions. A proposer asks the acceptor of its own node like
 any other: its vote, too, counts only after its commit (docs/internals/requests.md "Unique numbers").
@@ -39,6 +39,7 @@ from kvnode.core.values.consensus import (
 )
 from kvnode.core.values.store import EXHAUSTED
 from kvnode.core.values.witnesses import RELEASED
+from kvnode.protocol.backup.restores import UNFINISHED
 from kvnode.protocol.consensus import (
     AcceptRegisters,
     AdvanceRegisters,
@@ -242,6 +243,8 @@ class Acceptor:
 
     def _refusal(self, request: Request) -> str:
         """Why no key of a batch is acted on; empty if they may be."""
+        if self._local.standing.restoring:
+            return UNFINISHED
         left = request.deadline - self._local.steady
         if not 0 <= left <= config.BALLOT_LIFE_MS + config.SKEW_MS:
             # A deadline too far ahead is as bad as one that has passed: a node that lost its votes
@@ -267,6 +270,8 @@ class Acceptor:
     def on_read_register(self, sender: NodeId, ask: ReadRegister) -> None:
         """Say what was promised and accepted, once that is durable."""
         local, partition = self._local, self._local.routes.partition(ask.key)
+        if local.standing.restoring and not ask.floor:  # only a repair asks for the floor
+            return self._outbox.send(sender, ReplicaRefused(ask.rid, UNFINISHED))
         (kept,) = self._outbox.registers_of((ask.key,))
         if (why := self.abstains(partition, damaged=kept is None)) or kept is None:
             return self._outbox.send(sender, ReplicaRefused(ask.rid, why))

@@ -1,7 +1,8 @@
 """The replica: keeps one copy of each key it owns, merges what it is sent, says what it holds.
 
 Promises: `ReplicaWritten` leaves only after the commit; a merge never loses a version.
-Never: applies a write of a key it does not own, or after its deadline.
+Never: applies a write of a key it does not own, or after its deadline; serves a client's request
+during a restore.
 Input: ReadReplica, WriteReplica, WriteBatch, ScanReplica.
 """
 
@@ -21,6 +22,7 @@ from kvnode.core.state.modes import strong_here
 from kvnode.core.state.room import DISK_FULL, record_fits
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import ABSENT, NEVER, Held, merge_held
+from kvnode.protocol.backup.restores import UNFINISHED
 from kvnode.protocol.faults import LOSE_WRITES, Fault, lost_marker
 from kvnode.protocol.messages import (
     BatchAnswer,
@@ -74,6 +76,8 @@ class Replica:
     def on_read_replica(self, sender: NodeId, ask: ReadReplica) -> None:
         """Compare digests; answer `Same`, or with the record."""
         outbox = self._outbox
+        if self._local.standing.restoring and ask.digest != NEVER:  # repairs go on
+            return outbox.send(sender, ReplicaRefused(ask.rid, UNFINISHED))
         try:
             held = outbox.read(ask.key)
         except Unreadable:
@@ -103,7 +107,8 @@ class Replica:
 
     def on_write_batch(self, sender: NodeId, order: WriteBatch) -> None:
         """Merge each record; answer when they are durable."""
-        local, keys, late = self._local, order.keys, self._late(order)
+        local, keys = self._local, order.keys
+        refusal = UNFINISHED if local.standing.restoring else self._late(order)
         partitions, since = local.routes.partitions(keys), local.routes.since
         epochs, follow = order.epochs, set(order.follow)
         if len(keys) > 1:
@@ -116,7 +121,7 @@ class Replica:
                 refusals[place] = STALE_EPOCH
                 continue
             record = order.records[place]
-            held = late or merge(keys[place], partition, record, place in follow)
+            held = refusal or merge(keys[place], partition, record, place in follow)
             if isinstance(held, str):
                 refusals[place] = held
             elif held.blob is not record and local.protocol >= HEDGING_PROTOCOL:
@@ -199,6 +204,8 @@ class Replica:
 
     def on_scan_replica(self, sender: NodeId, ask: ScanReplica) -> None:
         """One page of what is held, in byte order."""
+        if self._local.standing.restoring and not ask.strays:
+            return self._outbox.send(sender, ReplicaRefused(ask.rid, UNFINISHED))
         try:
             part = part_of(self._local, ask)
         except Unreadable as error:

@@ -16,6 +16,8 @@ each field has one mechanism that writes it.
 
 from __future__ import annotations
 
+from kvnode.protocol.backup.restores import RestoreProgress
+
 
 class Standing:
     """What one node may be relied on for."""
@@ -31,6 +33,7 @@ class Standing:
         "recovering",
         "refilling",
         "refusal",
+        "restore",
         "restored_at",
         "restoring",
         "staged_until",
@@ -67,8 +70,10 @@ class Standing:
         self.maybe_flipped: set[int] = set()
         """Moving partitions that may have flipped in a ring which this disk has lost. An owner does
         not become whole there, and a taker neither copies, votes nor counts."""
+        self.restore: RestoreProgress | None = None
+        """The last restore that this node knows of."""
         self.restoring = False
-        """Whether a backup is being restored. Then `refusal` says so, too."""
+        """Whether that is unfinished. Then `refusal` says so, and the node refuses coordinators too."""
         self.restored_at = 0
         """The time of the last restore. Its registers list no ids of earlier writes."""
         self.starting = False
@@ -88,6 +93,11 @@ class Standing:
     def votes(self, partition: int) -> bool:
         """Whether this node casts ballots: none that it cast can be contradicted."""
         return partition not in self.voteless
+
+    @property
+    def follows_restore(self) -> bool:
+        """Whether only members have told of the unfinished restore, so that kvctl may not tell its end."""
+        return self.restoring and self.restore is not None and not self.restore.epoch
 
     @property
     def lacking(self) -> set[int]:

@@ -23,6 +23,7 @@ from kvnode.core.placement.plan import plan_of
 from kvnode.core.placement.transitions import cancelled, departed, flipped, idle
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Chooser, Newcomers, StagedSet
+from kvnode.protocol.backup.restores import UNFINISHED
 from kvnode.protocol.limits import newcomer_problem
 from kvnode.protocol.messages import (
     AskPlan,
@@ -179,6 +180,11 @@ class Steward:
                 f"another"
             )
             return self._refuse(client, ask.rid, Error.CONFLICT, text, "kvctl cluster plan")
+        joins = any(change.kind == ChangeKind.JOIN for change in plan.changes)
+        if joins and self._local.standing.restoring:
+            hint = "commit after the restore, or take the join back with kvctl cluster clear"
+            text = f"no node can join now: {UNFINISHED}"
+            return self._refuse(client, ask.rid, Error.REFUSED, text, hint)
         new = [change.member for change in plan.changes if change.member is not None]
         problem = plan.problem or next(filter(None, map(self._outsiders.problem_with, new)), "")
         if problem:

@@ -1,7 +1,7 @@
 """The entries of a backup, and the messages by which kvctl loads them into one node.
 
-Promises: each message may be sent twice. Keys, values and `meta` are opaque here. Never: passes between
-members.
+Promises: each message may be sent twice. Keys, values and `meta` are opaque here. Never: sends one of them
+between members.
 
     AskRestore, RestoreRows ─► RestoreState    BeginRestore, RestoreBlock, EndRestore ─► Done
 """
@@ -19,6 +19,10 @@ from kvnode.protocol.wire import Blob, Count, Rid, Text, Wire
 
 STAMP_BITS = 58
 """Of the random number from which a restore makes its actors."""
+RESTORE_PROTOCOL = 7
+"""From this member protocol on, members tell a new disk their `RestoreProgress`."""
+UNFINISHED = "a backup is being restored; if that was interrupted, run kvctl backup restore again"
+"""Why a node refuses clients and coordinators. It is also the `problem` of its report."""
 
 
 class BackupValue(Struct, frozen=True, array_like=True, gc=False):
@@ -49,11 +53,16 @@ class RestoreProgress(Struct, frozen=True, array_like=True, gc=False):
     """Random. With `time` it gives the restored versions their dots, the same on every owner."""
     time: Annotated[int, Meta(ge=1, le=TIME_MAX >> 1)]
     epoch: Count
+    """0 on a node that has only learnt of the restore from another member."""
     blocks: Count = 0
     """How many blocks the node has stored under this epoch."""
     loading: bool = False
     """Whether all members were found empty, so that the keys in the cluster are this backup's."""
     finished: bool = False
+
+
+UNNAMED_RESTORE = RestoreProgress(backup="", stamp=1, time=1, epoch=0)
+"""Stands for a restore that is known only from a report. Every real one is later."""
 
 
 class AskRestore(Wire, frozen=True, tag=115):

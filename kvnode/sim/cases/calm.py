@@ -16,7 +16,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import accumulate
 
-from kvnode.core.operations.restore import UNFINISHED
+from kvnode.protocol.backup.restores import UNFINISHED
 from kvnode.protocol.messages import Error, Failed, Got, Put, Scan, Scanned, Written
 from kvnode.protocol.requests import MAYBE_MADE_IN_EVENTUAL
 from kvnode.protocol.types import Record, decode_record

@@ -35,7 +35,7 @@ from kvnode.sim.cases.redis import plan_commands
 from kvnode.sim.cases.tables import plan_calls
 from kvnode.sim.cases.variations import copies_of, vary
 from kvnode.sim.cases.workloads import plan_strikes, plan_transactions
-from kvnode.sim.mixed.plan import DURABLE, RESTORED_FROM_MS, plan_mixed, second_act
+from kvnode.sim.mixed.plan import DURABLE, RESTORED_FROM_MS, Act, plan_mixed, second_act
 from kvnode.sim.world.clock import derive
 from kvnode.sim.world.world import ring_of
 
@@ -177,7 +177,7 @@ def _with_native_clients(case: Case, weather: Profile) -> Case:
     load = replace(case.load, via=EITHER)
     case = replace(case, load=load, n=copies_of(case.seed, case.nodes, disks_lost=case.disks_lost))
     if load.speaks == MIXED:
-        case = _mixed(case, weather)
+        case = _with_new_disk(_mixed(case, weather), weather)
     return vary(case, faults=bool(weather.kinds))
 
 
@@ -201,6 +201,29 @@ def _mixed(case: Case, weather: Profile) -> Case:
         faults=tuple(sorted((*case.faults, *faults), key=lambda fault: fault.at_ms)),
         changes=case.changes + (join,) * joins,
     )
+
+
+def _with_new_disk(case: Case, weather: Profile) -> Case:
+    """In a third of the seeds the restore is interrupted, and a join, a replacement or a wipe comes
+    at about that time.
+    """
+    rng, second = derive(case.seed, "new disk"), second_act(case.lasts_ms)
+    if not weather.wipes or rng.randrange(3):
+        return case
+    rounds = rng.randint(4, 7)
+    ops = tuple(replace(op, count=rounds) if op.condition == Act.RESTORE else op for op in case.ops)
+    case = replace(case, ops=ops)
+    at_ms = second + rng.randrange(300)
+    old, new = f"n{rng.randint(1, case.nodes)}", f"n{case.nodes + 21}"
+    kind = rng.choice(("join", "replace", "wipe")) if case.n >= 3 else "join"
+    if kind == "wipe":
+        wipe = PlannedFault(at_ms=at_ms, lasts_ms=rng.randint(10, 500), kind=kind, nodes=(old,))
+        faults = sorted((*case.faults, wipe), key=lambda fault: fault.at_ms)
+        return replace(case, faults=tuple(faults))
+    change = Reshape(at_ms=at_ms, kind=kind, node=new)
+    if kind == "replace":
+        change = replace(change, node=old, new=new)
+    return replace(case, changes=(*case.changes, change))
 
 
 def _with_regrouping(rng: Random, changes: list[Reshape], lasts_ms: int) -> list[Reshape]:

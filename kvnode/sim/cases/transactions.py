@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
-from kvnode.core.operations.restore import UNFINISHED
+from kvnode.protocol.backup.restores import UNFINISHED
 from kvnode.sim.cases.case import Case, PlannedOp
 from kvnode.sim.cases.workloads import BANK, EXEC, LIST, MULTI, WATCH, keys_of
 from kvnode.sim.judge.check import Judgement, Violation

@@ -13,6 +13,7 @@ cache.py      a small cache, from which most values are evicted
 declarations.py  the operator who declares that cache, and resizes it
 sizes.py      requests on both sides of tiny limits
 arrivals.py   clients that reach a node in its first turn
+restoring.py  a client that reads through every node during the restore
 watcher.py    a watch on one group of keys
 verdict.py    the claims that all of it is judged by
 """

@@ -55,6 +55,7 @@ from kvnode.sim.mixed.plan import (
     database_of,
     second_act,
 )
+from kvnode.sim.mixed.restoring import RestoreReader
 from kvnode.sim.mixed.sizes import SizeClient, size_clients
 from kvnode.sim.mixed.verdict import Evidence, GroupVerdict
 from kvnode.sim.mixed.watcher import Watcher
@@ -275,6 +276,7 @@ class MixedRun:
         world, entries = self._world, self._backups[-1].entries
         began = world.timeline.now
         end = self._meetings.begin(Feature.RESTORE, [entry.key for entry in entries])
+        reader = RestoreReader(world, clients.stored_keys(self._groups))
         while why := self._tools.restore(world, entries, interrupted_after):
             in_time = world.timeline.now - began < tenths(RESTORES_WITHIN_MS)
             assert in_time, f"the restore never ends: {why}"
@@ -286,6 +288,7 @@ class MixedRun:
             if NOT_EMPTY in why:
                 self._flush(clients)
         end()
+        self._violations += reader.conclude()
         self._outcomes["restored_keys"] += len(entries)
         return TimedBackup(entries, began, world.timeline.now)
 

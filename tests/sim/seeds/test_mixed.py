@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import tomllib
+from pathlib import Path
+
+import msgspec
 import pytest
 
 from kvctl.cli import run as kvctl
-from kvctl.scenarios.simulating import Wanted, run_all
+from kvctl.scenarios.simulating import Wanted, run, run_all
+from kvnode.sim.cases.case import Case
 from kvnode.sim.judge.serial import unserializable
 from kvnode.sim.judge.transactions import Transaction
 from kvnode.sim.mixed.features import PAIRS
@@ -44,6 +49,18 @@ def test_a_subscriber_that_is_confirmed_late_starts_no_write_in_the_next_act() -
     )
     (verdict,) = run_all((1879,), wanted, 1)
     assert verdict.passed, verdict.explain()
+
+
+def test_a_join_that_meets_an_interrupted_restore_does_not_keep_it_from_ending() -> None:
+    stored = tomllib.loads(Path(__file__).with_name("join_during_restore.toml").read_text())
+    for op in stored["ops"]:
+        op["key"] = op["key"].encode()
+        op["commands"] = [[word.encode() for word in words] for words in op.get("commands", ())]
+
+    report = run(msgspec.convert(stored, Case))
+
+    assert report.passed, report.judgement
+    assert report.outcomes["restores_failed"] and report.outcomes["restored_keys"]
 
 
 def test_a_run_says_which_pairs_have_met_and_which_have_not(capsys) -> None:

@@ -130,9 +130,11 @@ class Holes:
         hole.due = NO_TIMER
         epoch = local.routes.epoch_of(key)
         many = local.routes.ring.n >= config.MANY_OWNERS
+        # During a restore, owners answer only such a read. A higher promise is always safe.
+        floor = many or local.standing.restoring
         inquiry = Inquiry(
             nodes=self._others(key),
-            question=lambda rid, _: ReadRegister(rid, epoch, key, floor=many),
+            question=lambda rid, _: ReadRegister(rid, epoch, key, floor=floor),
             kind=RegisterRead,
             then=partial(self._on_answers, key, hole),
             deadline=local.now + local.settings.deadline_ms,
