@@ -148,12 +148,12 @@ def there_before(record: Record, ask: Put, apart_ms: int) -> Past | None:
 
     None where too many later ones stand side by side: each late write would add one more, all of
     them would be sent with each, and an overload would feed itself. Then the write must not be made
-    now.
+    now. A delete may: it adds no value.
     """
     sure = ask.number - (apart_ms + config.DATED_WITHIN_MS << 16)
     before = tuple(v for v in record if v.time <= sure or (v.author == ask.author != 0))
     crowded = ask.author != 0 and len(record) - len(before) > config.BESIDE_LATE_MAX
-    return None if crowded else join(before)
+    return None if crowded and ask.value is not None else join(before)
 
 
 def condition_problem(ask: Put, record: Record, past: Past | None, wall: int) -> str:

@@ -22,7 +22,8 @@ from kvnode.protocol.requests import MAYBE_MADE_IN_EVENTUAL
 from kvnode.protocol.types import Record, decode_record
 from kvnode.sim.cases.variations import LEFT
 from kvnode.sim.judge.check import Violation
-from kvnode.sim.judge.history import Dot, dot_of
+from kvnode.sim.judge.history import Dot, Fate, dot_of
+from kvnode.sim.judge.transactions import Transaction
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.clock import Tenths
 
@@ -31,6 +32,7 @@ CALM_OUTCOMES = {
     "watched": "a watched key has changed",
     "restoring": "the cluster is being restored",
     "ok": "a DynamoDB call has its result",
+    "retries": "its SDK has sent it again; only the last attempt counts",
     "stale": "it has read one copy",
     "Validation": "it has queried an index that is not ready",
     "TransactionCanceled": "its condition has failed, or it has met another transaction",
@@ -74,6 +76,14 @@ def failed_commands(outcomes: Mapping[str, int]) -> Iterator[Violation]:
     for outcome, count in outcomes.items():
         if count and outcome not in CALM_OUTCOMES:
             yield Violation("nothing_fails", b"", f"{count} requests ended with {outcome}")
+
+
+def failed_transactions(transactions: Iterable[Transaction]) -> Iterator[Violation]:
+    """`nothing_fails` for Redis clients, one by one."""
+    for transaction in transactions:
+        if transaction.fate is not Fate.OK and transaction.told is not None:
+            text = f"{transaction.commands} ended with {transaction.told}"
+            yield Violation("nothing_fails", b"", text)
 
 
 def stale_values(calls: Iterable[Call]) -> Iterator[Violation]:

@@ -348,7 +348,7 @@ class MixedRun:
             )
             self._judge(evidence)
         if case.calm:
-            self._judge_calm(clients)
+            self._judge_calm(clients, restored)
         if case.reaps and not restored:
             self._outlast_tombstones(clients, last_reads)
             self._violations += self._cache.conclude(self._outcomes)
@@ -361,14 +361,31 @@ class MixedRun:
             if (took_ms := millis(machine.cost.longest)) > config.SILENT_MS:
                 yield Violation("turns_are_short", name.encode(), f"a turn took {took_ms} ms")
 
-    def _judge_calm(self, clients: MixedClients) -> None:
-        """A write that races with a conversion may stay beside the register, and is reported then."""
-        self._violations += calm.failed_commands(clients.packets.outcomes)
+    def _judge_calm(self, clients: MixedClients, restored: TimedBackup | None) -> None:
+        """A write that races with a conversion may stay beside the register, and is reported then.
+
+        A restore begins and ends at each node in turn, so owners may refuse what a coordinator has begun.
+        """
+
+        def meets_restore(invoked: int, ended: int | None) -> bool:
+            return bool(restored and invoked <= restored.ended and (ended or 0) >= restored.began)
+
+        if restored:
+            for history in clients.packets.histories.values():
+                self._violations += calm.failed_transactions(
+                    each for each in history if not meets_restore(each.invoked, each.ended)
+                )
+        else:
+            self._violations += calm.failed_commands(clients.packets.outcomes)
         self._violations += calm.failed_commands(self._table.outcomes if self._table else {})
         for record in clients.records.values():
             converting = [call for run in record.conversions for call in run.calls]
             calls = [call for call in record.calls if not calm.is_overtaken(call, record.calls)]
-            self._violations += calm.failed_calls([*calls, *converting])
+            self._violations += calm.failed_calls(
+                call
+                for call in (*calls, *converting)
+                if not meets_restore(call.invoked, call.replied)
+            )
             self._violations += calm.stale_values(
                 call
                 for call in record.calls
