@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvctl.client.errors import Refused
+from kvctl.facts.autoscale import LoadMeter
 from kvnode import config
 from kvnode.core.operations.restore import Restorer
 from kvnode.protocol.backup.restores import UNFINISHED, BeginRestore, EndRestore
@@ -123,6 +124,15 @@ def test_a_join_waits_for_the_end() -> None:
 
     assert_finishes(world, "n1")
     assert isinstance(world.reshape("n1"), Committed)
+
+
+def test_the_autoscaler_sees_the_restore() -> None:
+    world = half_restored(3)
+    assert LoadMeter().read(SimMembers(world).look(), (), 0).restoring
+
+    load(world, ENTRIES)
+
+    assert not LoadMeter().read(SimMembers(world).look(), (), 0).restoring
 
 
 def test_a_restore_does_not_begin_beside_a_member_that_kvctl_has_not_seen() -> None:

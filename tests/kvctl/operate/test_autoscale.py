@@ -81,6 +81,7 @@ def test_it_grows_under_load_and_shrinks_when_it_is_gone() -> None:
         ({"agreed": False}, "disagree"),
         ({"moving": "Moving 3 partitions"}, "moving"),
         ({"staged": 1}, "staged"),
+        ({"restoring": True}, "restoring"),
         ({"now_s": 29.0}, "cool-down"),
     ],
 )
