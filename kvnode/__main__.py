@@ -102,12 +102,17 @@ def open_and_serve(flags: argparse.Namespace, launch: Launch, log: logging.Logge
         same_cluster(store, flags.cluster)
         well = serve(launch, store, log)
     except CannotServe as problem:
-        give_up(log, str(problem))
+        give_up(log, store.lost_storage() or str(problem))
     except Exception as bug:  # noqa: BLE001 -- whatever it is: one line, and a file for the developers
         end_soon()
+        if loss := store.lost_storage():
+            give_up(log, loss)
         report = BugReports(launch.reports).write(bug)
         give_up(log, f"{name} cannot serve because of a bug in kvnode: {report}")
     finally:
+        if store.name == "rocksdb" and store.lost_storage():
+            # RocksDB closes by deleting the files that it does not know: those of a copy in its place.
+            os._exit(FAILED)
         store.close()
     if not well:
         raise SystemExit(FAILED)

@@ -53,7 +53,10 @@ class Loop:
         doors: Doors | None = None,
         monitor: Monitor | None = None,
         destructive: DestructiveCommands | None = None,
+        lost_storage: Callable[[], str] = lambda: "",
     ) -> None:
+        """`lost_storage` is asked after any error, which may only be a symptom of that."""
+        self._lost_storage = lost_storage
         self._node, self._local = node, node.local
         self._bugs = bugs
         self._faults = faults
@@ -135,11 +138,11 @@ class Loop:
                 if self._stop_by and (self._finish() or local.now >= self._stop_by):
                     return
         except StoreFailed as failed:
-            self.failure = str(failed)
+            self.failure = self._lost_storage() or str(failed)
         except Exception as bug:  # noqa: BLE001 -- whatever it is, its own state may be wrong now: it must not go on
-            self.failure = (
+            self.failure = self._lost_storage() or (
                 f"{self._node.id} stops because of a bug in kvnode: {self._bugs.write(bug)}. "
-                "Start it again: what it acknowledged is on its disk"
+                "Start it again"
             )
         finally:
             self._lua.close()
@@ -272,7 +275,7 @@ class Loop:
         """A mechanism could not act on a message: report that, answer a client, go on with the
         next.
         """
-        if isinstance(bug, StoreFailed | MemoryError):
+        if isinstance(bug, StoreFailed | MemoryError) or self._lost_storage():
             raise bug
         why = self._bugs.write(bug, sender if isinstance(sender, str) else "", message)
         self._node.failed_at(sender, message, why)

@@ -47,6 +47,10 @@ class MemoryEngine(Contents):
         self._turn = number
         self._wake.ring()
 
+    def lost_storage(self) -> str:
+        """It has no files to lose."""
+        return ""
+
     def seem_full(self, full: bool) -> None:
         """Begin or end the fault of a nearly full disk."""
         self.fullness = OVERFULL if full else ROOMY

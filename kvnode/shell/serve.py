@@ -228,6 +228,7 @@ def assemble(
         doors,
         launch.monitor,
         destructive=destructive,
+        lost_storage=engine.lost_storage,
     )
     archive = Archive(launch.history, identity.boot, engine.stats().disk_headroom_bytes // 2)
     loop.recorder = recorder = Recorder(node, transport, (engine.syncs, faults.syncs), archive)

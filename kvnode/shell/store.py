@@ -107,6 +107,10 @@ class Engine(Store, Protocol):
         """
         ...
 
+    def lost_storage(self) -> str:
+        """Why its directory or a data file is no longer the one that was opened; empty if all are."""
+        ...
+
     def seem_full(self, full: bool) -> None:
         """Begin or end the fault of a nearly full disk."""
         ...

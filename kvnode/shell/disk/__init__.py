@@ -7,6 +7,7 @@ fingerprints.py  verifies a row without reading the others of its leaf
 format.py      rows and batches as bytes, with checksums
 directory.py   the data directory: locked, checked, numbered
 escaping.py    renames the keys of older directories that look like those of a database
+presence.py    whether its files are still those that were opened
 space.py       how full the disk is, and the reserve file
 scratch.py     a table without a name, for the old rows of a snapshot
 wal.py         recognises a damaged WAL file

@@ -25,9 +25,17 @@ from kvnode import config
 from kvnode.core.values.store import CUT
 from kvnode.protocol.ring import Ring
 from kvnode.shell.disk.format import FORMAT, UNSEALED, Damaged, decode_meta, encode_meta
+from kvnode.shell.disk.presence import WatchedFiles
 from kvnode.shell.disk.space import RESERVE, DiskSpace
 from kvnode.shell.disk.wal import wal_frames
-from kvnode.shell.disk.worker import FULL_FSYNC, NO_TEMP_FILES, is_damage, is_full
+from kvnode.shell.disk.worker import (
+    FULL_FSYNC,
+    LOCKED,
+    NO_TEMP_FILES,
+    is_damage,
+    is_full,
+    is_locked,
+)
 from kvnode.shell.store import WAY_OUT, FileDamaged, Identity, StoreFailed, StoreLocked
 
 LOG, TABLE = "log.db", "table.db"
@@ -100,6 +108,8 @@ class Directory:
         self._migrated = False
         """Whether the facts are beside the log. Then the table has today's format, too."""
         self.table = path / TABLES[self.engine]
+        self._log_files = WatchedFiles()
+        self._table_files = WatchedFiles()
         self.node = node
         self.disk_id = 0
         self.boot = 0
@@ -175,6 +185,7 @@ class Directory:
         """
         if not (self.path / REBUILT_TABLE).exists():
             return
+        self._table_files = WatchedFiles()
         if self.table.exists():
             number = max(map(_number_of, old_tables(self.path)), default=0) + 1
             old = self.path / f"{OLD_TABLE}{number}"
@@ -324,6 +335,19 @@ class Directory:
 
     # ---- the rest --------------------------------------------------------------------------
 
+    def loss(self, *, table_open: bool) -> str:
+        """Which of its data files is gone or replaced; empty if none. The log must be open.
+
+        table_open: whether the table has its writer. SQLite may remove the WAL of one that has not.
+        """
+        log = f"{self.path}/{LOG}"
+        loss = self._log_files.loss([str(self.path), log, f"{log}-wal"])
+        return loss or self._table_loss(table_open=table_open)
+
+    def _table_loss(self, *, table_open: bool) -> str:
+        table = str(self.table)
+        return self._table_files.loss([table, f"{table}-wal"] if table_open else [table])
+
     def disk_bytes(self) -> int:
         """The size of all its files but the reserve."""
         total = 0
@@ -434,9 +458,8 @@ def refusing_damage(file: Path) -> Iterator[None]:
     except (sqlite3.DatabaseError, ValueError, MemoryError) as error:
         if is_damage(error):
             raise FileDamaged(f"{file} is damaged ({error}). {WAY_OUT}") from error
-        raise StoreFailed(
-            f"{file} cannot be opened ({error}): put the disk right, then start again"
-        ) from error
+        remedy = LOCKED if is_locked(error) else "put the disk right, then start again"
+        raise StoreFailed(f"{file} cannot be opened ({error}): {remedy}") from error
     except OSError as error:
         raise StoreFailed(f"{file} cannot be read ({error.strerror}). {WAY_OUT}") from error
 

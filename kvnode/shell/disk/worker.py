@@ -38,6 +38,7 @@ from kvnode.shell.store import WAY_OUT, DiskFull, FileDamaged, StoreFailed
 
 REMEDY = "nothing more can be acknowledged; put the disk right, then restart the node"
 DAMAGED = f"the file is damaged. {WAY_OUT}"
+LOCKED = "another program has locked this database; close that program, then start the node again"
 CHECKPOINT = "PRAGMA wal_checkpoint(PASSIVE)"
 FULL_FSYNC = "PRAGMA fullfsync=ON"
 """On macOS a plain fsync leaves the data in the cache of the drive. Other systems ignore this."""
@@ -68,6 +69,11 @@ def is_full(error: BaseException) -> bool:
     if isinstance(error, OSError):
         return error.errno == errno.ENOSPC
     return getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL
+
+
+def is_locked(error: BaseException) -> bool:
+    """Whether SQLite gave up waiting for another connection. A node has one writer for each file."""
+    return getattr(error, "sqlite_errorcode", 0) & 0xFF == sqlite3.SQLITE_BUSY
 
 
 def is_damage(error: BaseException) -> bool:
@@ -127,7 +133,8 @@ class Worker:
                 decode=_same,
             )
         except (sqlite3.Error, OSError, RuntimeError) as error:
-            raise StoreFailed(f"{path} cannot be opened ({error})") from error
+            cause = f": {LOCKED}" if is_locked(error) else ""
+            raise StoreFailed(f"{path} cannot be opened ({error}){cause}") from error
         self._conn = self._dict.conn
         self._use_quick_queue()
         self._set_up(synchronous)
@@ -208,7 +215,7 @@ class Worker:
         if failed:
             if is_damage(failed[1]) and not self.failure:
                 self.damage = str(failed[1]) or repr(failed[1])
-            self.fail(str(failed[1]))
+            self.fail(str(failed[1]), LOCKED if is_locked(failed[1]) else REMEDY)
         return False
 
     # ---- failure and the end ---------------------------------------------------------------
@@ -224,15 +231,15 @@ class Worker:
         """The error for a statement that found the disk full."""
         return DiskFull(self._say("database or disk is full"))
 
-    def fail(self, why: str) -> StoreFailed:
+    def fail(self, why: str, remedy: str = REMEDY) -> StoreFailed:
         """Give up for good. Returns the error to raise."""
         if not self.failure:
-            self.failure = self._say(why)
+            self.failure = self._say(why, remedy)
         return StoreFailed(self.failure)
 
-    def _say(self, why: str) -> str:
+    def _say(self, why: str, remedy: str = REMEDY) -> str:
         return (
-            f"a write to {self._path} failed ({why}): {DAMAGED if 'malformed' in why else REMEDY}"
+            f"a write to {self._path} failed ({why}): {DAMAGED if 'malformed' in why else remedy}"
         )
 
     def close(self, seconds: float) -> bool:

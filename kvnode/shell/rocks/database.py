@@ -11,6 +11,7 @@ declines when RocksDB would stall, and `sync` does all the waiting. Its errors a
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -142,6 +143,13 @@ class Database:
     def file_bytes(self) -> int:
         """The size of the files that hold its rows."""
         return self._db.property_int_value("rocksdb.live-sst-files-size") or 0
+
+    def live_files(self) -> list[str]:
+        """The paths of its manifest and of the files that hold its rows. Raises `OSError`."""
+        manifest = (self.path / "CURRENT").read_text(errors="replace").strip()
+        names = [manifest] if re.fullmatch(r"MANIFEST-\d+", manifest) else []
+        names += [file["name"].lstrip("/") for file in self._db.live_files()]
+        return [f"{self.path}/{name}" for name in names]
 
     def compact_early(self, early: bool) -> None:
         """Compact after each sync, which frees the space of deleted rows; or as usual again."""

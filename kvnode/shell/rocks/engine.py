@@ -10,16 +10,21 @@ log does not join on to it.
 
 from __future__ import annotations
 
+import time
 from contextlib import closing, suppress
 from pathlib import Path
 
 from kvnode import config
 from kvnode.shell.disk.directory import LOG, Directory, refusing_damage
+from kvnode.shell.disk.presence import describe_loss
 from kvnode.shell.rocks.database import Database
 from kvnode.shell.rocks.flusher import RocksFlusher
 from kvnode.shell.rocks.table import RocksTable, meta_of, meta_rows
 from kvnode.shell.sqlite.engine import SqliteEngine
 from kvnode.shell.store import StoreFailed
+
+TIMESTAMP_GRAIN_S = 2
+"""Two changes of a folder within this time may leave the same timestamp."""
 
 
 class RocksDirectory(Directory):
@@ -28,6 +33,8 @@ class RocksDirectory(Directory):
     engine = "rocksdb"
     database: Database
     _opened = False
+    _checked: tuple[int, int] | None = None
+    """Inode and change time of the table's folder, as of which all its files were there."""
 
     def _open_files(self) -> None:
         with closing(self._open(LOG)) as log, refusing_damage(self.path):
@@ -38,6 +45,23 @@ class RocksDirectory(Directory):
             taken = self.database.write(meta_rows({"disk_id": self.disk_id}))
             assert taken, "an empty RocksDB does not stall"
             self.database.sync()
+
+    def _table_loss(self, *, table_open: bool) -> str:
+        """A large table has thousands of files, so they are checked only after its folder has changed."""
+        try:
+            stat = self.table.stat()
+            version = stat.st_ino, stat.st_ctime_ns
+            if version == self._checked:
+                return ""
+            settled = time.time() - stat.st_ctime > TIMESTAMP_GRAIN_S
+            files = self.database.live_files()
+            if loss := self._table_files.loss([str(self.table), *files]):
+                # A compaction may have ended meanwhile, and deleted its inputs.
+                return loss if set(files).issubset(self.database.live_files()) else ""
+        except OSError as error:
+            return describe_loss(error.filename or str(self.table), error)
+        self._checked = version if settled else None
+        return ""
 
     def release(self) -> None:
         """Close the database and unlock the directory. Safe to call twice."""

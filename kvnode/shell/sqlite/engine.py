@@ -66,6 +66,7 @@ from kvnode.shell.disk.format import SavedFacts
 from kvnode.shell.disk.keyfilter import REGISTERS
 from kvnode.shell.disk.log import CommitLog
 from kvnode.shell.disk.memtable import EMPTY
+from kvnode.shell.disk.presence import REMEDY
 from kvnode.shell.disk.scratch import FileScratch
 from kvnode.shell.rebuild.job import Rebuild
 from kvnode.shell.rebuild.oldtables import OldTables
@@ -121,6 +122,8 @@ class SqliteEngine:
         self._last_turn = 0
         self._flushes = 0
         self._closed = False
+        self._table_open = False
+        self._loss = ""
         self._ingest: Ingest | None = None
         self._votes: deque[int] = deque()
         """Turns with facts or registers that are not durable yet; used at durability `none`."""
@@ -184,6 +187,7 @@ class SqliteEngine:
             self._recount = Recount(self._layers)
             self._filter_sweep = FilterSweep(self._layers, self.identity.boot)
             self._frozen_data_bytes = self._peak_data_bytes = self._layers.data_bytes
+            self._table_open = True
             self._look_at_disk()
             self._flusher.start()
             undo.pop_all()
@@ -252,6 +256,7 @@ class SqliteEngine:
         """Begin a rebuild, or change to its table once the log has all turns. Raises `StoreFailed`."""
         if self._rebuild is None:
             self._refuse_failing_disk()
+            self._table_open = False
             flusher = self._flusher
             self._rebuild = Rebuild(
                 self._directory, self.health, lambda: flusher.stop(config.STOP_S_MAX)
@@ -314,6 +319,12 @@ class SqliteEngine:
         """Keep this ring; durable when it returns. Raises `StoreFailed`."""
         self._log.save_meta("ring", msgspec.msgpack.encode(ring))
         self.identity = msgspec.structs.replace(self.identity, ring=ring)
+
+    def lost_storage(self) -> str:
+        """Why its directory or a data file is no longer the one that was opened; empty if all are."""
+        if not self._loss and (loss := self._directory.loss(table_open=self._table_open)):
+            self._loss = f"{self.identity.node} has lost its storage: {loss}. {REMEDY}"
+        return self._loss
 
     @property
     def unescaped(self) -> bool:
@@ -550,7 +561,11 @@ class SqliteEngine:
         self.fullness = max(self._space.fullness, self._injected_fullness)
 
     def _look_at_disk(self) -> None:
-        """Go on with a recount, measure the free space, and begin a flush if that would free some."""
+        """Check the files, go on with a recount, measure the free space, and begin a flush if that would
+        free some. Raises `StoreFailed`.
+        """
+        if loss := self.lost_storage():
+            raise StoreFailed(loss)
         space, layers, now = self._space, self._layers, time.monotonic()
         if layers.count_doubts:
             self._recount.step()
