@@ -32,6 +32,7 @@ from kvctl.operate.copying import (
 )
 from kvctl.operate.parts import fetch_or_describe, is_no_single_value
 from kvnode.protocol.backup.restores import BackupEntry, BackupValue
+from kvnode.protocol.limits import CACHE_IS_STRONG
 from kvnode.protocol.redis.databases import PAGES_HEADER, TABLES_HEADER, client_key, split_key
 from kvnode.protocol.redis.kinds import HEAD_KINDS
 from kvnode.protocol.redis.pages import kind_of, split_page_key, unpack_head
@@ -195,7 +196,7 @@ class KeyMerge:
     def _write_plain(self, client: Client, keys: Values, mode: str, *, repeated: bool) -> Results:
         copies = {key: CopiedValue(tuple(values)) for key, values in keys.items()}
         replies = self._copy(client, copies, mode)
-        conflicts = [key for key in keys if isinstance(replies[key], Conflict)]
+        conflicts = [key for key in keys if _is_conflict(replies[key])]
         results: Results = dict.fromkeys(keys, Merged.RESTORED)
         missing: Values = {}
         again: dict[bytes, CopiedValue] = {}
@@ -224,6 +225,13 @@ class KeyMerge:
         if self._overwrite:
             client.delete_many(copies)
         return self._copy(client, copies, mode)
+
+
+def _is_conflict(reply: object) -> bool:
+    """Whether a key exists, or needs another mode: its own, or that of a cache."""
+    if isinstance(reply, Invalid):
+        return CACHE_IS_STRONG in reply.message
+    return isinstance(reply, Conflict)
 
 
 def _live_values(entry: BackupEntry, wall_ms: int) -> list[Sibling]:

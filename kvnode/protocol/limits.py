@@ -19,6 +19,7 @@ PAIR_SETTING = "max_pair_bytes; kvctl up --max-pair"
 PAIR_TOO_LARGE = "bytes together, the most is"
 NO_ROOM = "keys can be read and deleted, but not added or made larger"
 """Every refusal for disk space or for the budget of a cache says so."""
+CACHE_IS_STRONG = "is a cache, which takes values in mode strong only"
 NO_PAGES_IN_CACHE = "a cache takes no stream, and no collection that is stored in pages"
 PAIR_HINT = "cut it into parts, under a key each, or raise that limit"
 

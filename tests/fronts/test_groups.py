@@ -145,6 +145,29 @@ def test_a_backlog_beyond_one_delivery_comes_in_several(limit, value, monkeypatc
     assert read == claimed == ids
 
 
+@pytest.mark.parametrize("keys", ["a", "ab"])
+@pytest.mark.parametrize(("count", "size"), [(90, 2_000), (1_500, 1)])
+def test_pending_entries_come_in_parts_only_if_one_read_cannot_take_them(
+    keys, count, size, monkeypatch
+) -> None:
+    store = Store(200)
+    for key in keys:
+        ids = [store("XADD", key, n, "f", "v" * size) for n in range(1, count // len(keys))]
+        store("XGROUP", "CREATE", key, "g", 0)
+        store(*READ, key, ">")
+    monkeypatch.setattr(config, "DELIVERY_BYTES_MAX", 25_000)
+    monkeypatch.setattr(config, "PAGES_READ_BYTES_MAX", 100_000)
+
+    read, lengths = [b"0"], []
+    while entries := store(*READ, *keys, *[read[-1]] * len(keys))[0][1]:
+        read += [entry_id for entry_id, _ in entries]
+        lengths.append(len(entries))
+
+    assert read[1:] == ids
+    assert lengths[-1] > 2 * lengths[0], "the rest comes whole as soon as it fits"
+    assert {row[-1] for row in store("XPENDING", "a", "g", "-", "+", 500)} == {2}
+
+
 def test_a_polling_consumer_writes_once_a_second(store) -> None:
     store(*READ, "a", ">")
     start, before = store.wall(), dict(store.contents)

@@ -21,6 +21,7 @@ from kvctl.cli.line.running import Ctl, Shared
 from kvctl.testing import cluster
 from kvnode import config
 from kvnode.protocol.backup.restores import BackupEntry, BackupValue
+from kvnode.protocol.redis.databases import stored_key
 from tests.tables.shapes import definition, index
 from tests.tables.simulated import typed
 
@@ -250,3 +251,19 @@ def test_a_schedule_goes_on_after_a_kill_and_after_failed_writes(nodes, run, tmp
     assert "no such keys" in run("restore", folder, "--merge", "--db", 5).errors
     run("restore", folder, "--merge", "--db", 5, "--at", first["taken_at"])
     assert kv.get("k").value == b"v"
+
+
+def test_eventual_keys_are_merged_into_a_database_that_has_become_a_cache(
+    nodes, run, kvctl, tmp_path
+):
+    kv, keys = nodes.client(timeout=20, db=12), (b"gone", b"newer")
+    entries = [BackupEntry(stored_key(12, key), None, (BackupValue(b"old", 0, 0),)) for key in keys]
+    path = backup_of(tmp_path / "backup", entries)
+    assert kvctl("cache", "set", "12", "10MB").code == 0
+    kv.put("newer", b"new")
+
+    run("restore", path, "--merge", "--db", 12)
+    assert [kv.get(key).value for key in keys] == [b"old", b"new"]
+
+    run("restore", path, "--merge", "--db", 12, "--overwrite")
+    assert [kv.get(key).value for key in keys] == [b"old", b"old"]

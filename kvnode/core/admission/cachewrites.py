@@ -11,7 +11,7 @@ from kvnode.core.admission.diskfull import adds_data
 from kvnode.core.registers.proposal import Refusal
 from kvnode.core.registers.rules import name_problem
 from kvnode.core.state.local import Local
-from kvnode.protocol.limits import NO_ROOM
+from kvnode.protocol.limits import CACHE_IS_STRONG, NO_ROOM
 from kvnode.protocol.messages import Error, Put
 from kvnode.protocol.redis.databases import split_key
 from kvnode.protocol.types import STRONG
@@ -23,7 +23,7 @@ def cache_refusal(local: Local, put: Put) -> Refusal | None:
     if put.mode != STRONG:
         if put.value is None or put.force:
             return None
-        text = f"database {db} is a cache, which takes values in mode strong only"
+        text = f"database {db} {CACHE_IS_STRONG}"
         return Refusal(Error.INVALID, text, "leave the mode out")
     # Another attempt at an older write may have been made, evicted and reaped.
     if problem := name_problem(put, local.cluster_wall, config.BALLOT_LIFE_MS):

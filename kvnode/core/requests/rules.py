@@ -152,8 +152,10 @@ def there_before(record: Record, ask: Put, apart_ms: int) -> Past | None:
     """
     sure = ask.number - (apart_ms + config.DATED_WITHIN_MS << 16)
     before = tuple(v for v in record if v.time <= sure or (v.author == ask.author != 0))
+    if ask.value is None:
+        return join(before)
     crowded = ask.author != 0 and len(record) - len(before) > config.BESIDE_LATE_MAX
-    return None if crowded and ask.value is not None else join(before)
+    return None if crowded else join(before)
 
 
 def condition_problem(ask: Put, record: Record, past: Past | None, wall: int) -> str:

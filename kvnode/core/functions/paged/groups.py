@@ -20,6 +20,8 @@ from kvnode.protocol.redis.streams import STREAM_ID_BYTES, Consumer, ConsumerGro
 _GROUP = struct.Struct(">8s8sx16sq")
 _CONSUMER = struct.Struct(">8s8sxqq")
 _PENDING = struct.Struct(">8s16sx8sqq")
+PENDING_BYTES_MIN = _PENDING.size + 2 * HANDLE_BYTES + STREAM_ID_BYTES
+"""What a pending entry takes in the two trees that list it."""
 _NO_PARENT = bytes(HANDLE_BYTES)
 _ABOVE = b"\xff" * 32
 """Behind the start of a key, this sorts after every record that starts so."""
@@ -176,6 +178,15 @@ class GroupView:
         if consumer is None:
             return self._decoded(_records(self._pending, ranks))
         return self.pending_with(self._owned_ids(ranks))
+
+    def bytes_to_read(self, ranks: range) -> int:
+        """The bytes of the pages with these pending entries of a consumer, and with their fields."""
+        ids = self._owned_ids(ranks)
+        lookups = (
+            (self._pending, [self._handle + each for each in ids]),
+            (self.stream.trees[0], ids),
+        )
+        return self._owned.size_around(ranks) + sum(each_of(Tree.size_at, lookups))
 
     def pending_with(self, ids: Iterable[bytes]) -> list[PendingEntry]:
         """Those of these entries that are pending, by id."""

@@ -1,7 +1,7 @@
 """What XREADGROUP does to its streams. `xread.py` parses it, and waits.
 
 Promises: an entry becomes pending in the commit that moves its group past it. Of several streams all
-are read, or none. Never: makes a backlog unreadable by its size: a read of new entries stops early.
+are read, or none. Never: makes a backlog unreadable by its size: a read stops early.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from kvnode.core.functions.content import (
 )
 from kvnode.core.functions.integers import INT_MAX, integer
 from kvnode.core.functions.paged.entries import Paged
-from kvnode.core.functions.paged.groups import GroupView
+from kvnode.core.functions.paged.groups import PENDING_BYTES_MIN, GroupView
 from kvnode.core.functions.paged.tree import each_of
 from kvnode.fronts.redis.functions.groups.shared import (
     NO_KEY_OR_GROUP,
@@ -41,6 +41,8 @@ READ_ONE, READ_SEVERAL, COUNT_NEW = b"kv:xreadgroup", b"kv:xreadgroups", b"kv:xn
 NEW = b">"
 ARGUMENTS = 6
 """For each stream: its name, the group, the consumer, an id or `>`, a count or 0, and NOACK or nothing."""
+SPARE_SHARE = 128
+"""This part of what a command may read is left for names, and for the neighbours of pages."""
 
 MISSING = NO_KEY_OR_GROUP + " in XREADGROUP with GROUP option"
 NO_LAST_ID = Problem(
@@ -61,13 +63,51 @@ def count_new(content: Content, args: Args, now: int) -> Outcome:
     return Outcome(len(new_ranks(view.stream, group)))
 
 
-def read_one(content: Content, args: Args, now: int, streams: int = 1) -> Outcome:
-    """`kv:xreadgroup`: the entries, or null if there are no new ones. `streams`: those of the command."""
+def read_one(content: Content, args: Args, now: int) -> Outcome:
+    """`kv:xreadgroup`: the entries, or null if there are no new ones."""
+    return _read(content, args, now, 1, whole=_pending_fit([(content, args)]))
+
+
+def _pending_fit(reads: list[tuple[Content, Args]]) -> bool:
+    """Whether one command can read all the pending entries that it asks for, as in Redis."""
+    limit = config.PAGES_READ_BYTES_MAX
+    reads = [(content, args) for content, args in reads if args[3] != NEW]
+    if sum(len(content.value or b"") for content, _ in reads) <= limit:
+        return True
+    views = [(group_in(content, args, MISSING)[0], args) for content, args in reads]
+    ranks = each_of(_pending_ranks, views)
+    if sum(map(len, ranks)) * PENDING_BYTES_MIN > limit:
+        return False
+    sizes = each_of(GroupView.bytes_to_read, zip((view for view, _ in views), ranks, strict=True))
+    return sum(sizes) <= limit - limit // SPARE_SHARE
+
+
+def _pending_ranks(view: GroupView, args: Args) -> range:
+    """The ranks of the consumer's pending entries that a read asks for."""
+    consumer, after, count_text, _ = args[2:]
+    if after == b"$":
+        raise Refused(NO_LAST_ID)
+    first = parse_id(after) + 1
+    if first > ID_MAX:
+        return range(0)
+    return view.pending_ranks(consumer, first.to_bytes(STREAM_ID_BYTES))[: _count(count_text)]
+
+
+def _count(text: bytes) -> int | None:
+    return max(integer(text), 0) or None
+
+
+def _read(content: Content, args: Args, now: int, streams: int, *, whole: bool) -> Outcome:
+    """Read one of a command's `streams`. Unless `whole`, pending entries are limited like new ones."""
     view, group = group_in(content, args, MISSING)
     consumer, after, count_text, no_ack = args[2:]
-    count = max(integer(count_text), 0) or None
+    count = _count(count_text)
     if after != NEW:
-        return outcome_of(_read_again(view, consumer, after, count, now), view, content)
+        ranks = _pending_ranks(view, args)
+        if not whole:
+            ranks = _first_part(view, ranks, streams)
+        pending = view.pending_at(ranks, consumer)
+        return outcome_of(_read_again(view, consumer, pending, now), view, content)
     entries = _first_entries(view.stream, new_ranks(view.stream, group)[:count], streams)
     note_consumer(view, consumer, now, active=bool(entries) and not no_ack)
     if not entries:
@@ -91,18 +131,17 @@ def _first_entries(stream: Paged, ranks: range, streams: int) -> list[bytes]:
     return tree.slice(ranks.start, ranks.stop) if ranks else []
 
 
-def _read_again(
-    view: GroupView, consumer: bytes, after: bytes, count: int | None, now: int
-) -> Reply:
-    """A consumer's pending entries after an id. One that was deleted has no fields."""
-    if after == b"$":
-        raise Refused(NO_LAST_ID)
-    first = parse_id(after) + 1
+def _first_part(view: GroupView, ranks: range, streams: int) -> range:
+    """As many of these pending entries as fit this stream's share of one delivery."""
+    ranks = ranks[: max(config.DELIVERY_ENTRIES_MAX // streams, 1)]
+    while len(ranks) > 1 and view.bytes_to_read(ranks) * streams > config.DELIVERY_BYTES_MAX:
+        ranks = ranks[: len(ranks) // 2]
+    return ranks
+
+
+def _read_again(view: GroupView, consumer: bytes, pending: list[PendingEntry], now: int) -> Reply:
+    """Deliver a consumer's pending entries again. One that was deleted has no fields."""
     note_consumer(view, consumer, now, active=False)
-    if first > ID_MAX:
-        return ()
-    ranks = view.pending_ranks(consumer, first.to_bytes(STREAM_ID_BYTES))
-    pending = view.pending_at(ranks[:count], consumer)
     entries = entries_with(view.stream, [each.id for each in pending])
     delivered = [
         PendingEntry(each.id, consumer, now, min(each.deliveries + 1, INT_MAX))
@@ -121,11 +160,12 @@ def read_several(keys: Args, args: Args, held: Mapping[bytes, Content]) -> tuple
     if len(args) != 1 + ARGUMENTS * len(keys):
         raise Refused(SYNTAX)
     now, changes = integer(args[0]), Changes()
+    arguments = [args[start : start + ARGUMENTS] for start in range(1, len(args), ARGUMENTS)]
+    whole = _pending_fit([(held[key], own) for key, own in zip(keys, arguments, strict=True)])
 
     def read(place: int, key: bytes) -> Reply:
-        start = 1 + ARGUMENTS * place
         content = changes.get(key, held[key])
-        outcome = read_one(content, args[start : start + ARGUMENTS], now, len(keys))
+        outcome = _read(content, arguments[place], now, len(keys), whole=whole)
         if outcome.content is not None:
             changes[key] = outcome.content
         return outcome.reply
