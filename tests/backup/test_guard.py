@@ -21,6 +21,7 @@ from tests.backup.simulated import (
     interrupt,
     load,
 )
+from tests.harness.shell.store import held
 from tests.harness.sim.dialogue import ask
 from tests.harness.sim.guarding import world_of
 
@@ -120,8 +121,9 @@ def test_a_join_waits_for_the_end() -> None:
     world.add("n4")
     world.run(3_000)
 
-    assert "no node can join now" in world.reshape("n1", (ChangeKind.JOIN, "n4", "")).message
+    reply = world.reshape("n1", (ChangeKind.JOIN, "n4", ""))
 
+    assert isinstance(reply, Failed) and "no node can join now" in reply.message
     assert_finishes(world, "n1")
     assert isinstance(world.reshape("n1"), Committed)
 
@@ -175,7 +177,9 @@ def test_owners_and_fallbacks_refuse_a_coordinator_that_knows_nothing(monkeypatc
 
     for request in (*requests, Scan(3, b"", b"", 10, DEFAULT, 2_000)):
         assert isinstance(world.ask("n1", request), Failed), request
-    world.crash(*set(world.owners(key)) - {"n1"})
+    others = [owner for owner in world.owners(key) if owner != "n1"]
+    world.crash(*others)
+    world.node(world.stranger(key)).node.hints.keep(others[0], key, held(b"hinted"), 0)
     world.run(3_000)
     for request in requests:
         assert isinstance(world.ask("n1", request), Failed), request

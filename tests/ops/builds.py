@@ -80,7 +80,7 @@ class Build(NamedTuple):
 TODAY = Build(__version__, ROOT)
 
 
-COMMITS = {"0.3.0": "397f16b2", "0.4.0": "1db3384e", "0.5.0": "4dc9b5db"}
+COMMITS = {"0.3.0": "397f16b2", "0.4.0": "1db3384e", "0.5.0": "4dc9b5db", "0.6.0": "62ee8e3d"}
 LAST_RELEASE = list(COMMITS)[-1]
 
 
