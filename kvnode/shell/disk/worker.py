@@ -38,7 +38,7 @@ from kvnode.shell.store import WAY_OUT, DiskFull, FileDamaged, StoreFailed
 
 REMEDY = "nothing more can be acknowledged; put the disk right, then restart the node"
 DAMAGED = f"the file is damaged. {WAY_OUT}"
-LOCKED = "another program has locked this database; close that program, then start the node again"
+LOCKED = "another program has locked this database; close that program, then restart the node"
 CHECKPOINT = "PRAGMA wal_checkpoint(PASSIVE)"
 FULL_FSYNC = "PRAGMA fullfsync=ON"
 """On macOS a plain fsync leaves the data in the cache of the drive. Other systems ignore this."""
