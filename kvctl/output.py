@@ -18,7 +18,7 @@ import sys
 import unicodedata
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextvars import ContextVar
-from itertools import chain
+from itertools import chain, takewhile
 from typing import Any, Generic, TextIO, TypeAlias, TypeVar
 
 import msgspec
@@ -30,6 +30,7 @@ TABULAR = ("table", "wide", "tsv", "csv")
 """The formats that print the cells of a table."""
 NAMES = ("id", "key", "name", "node", "rule", "holder", "partition", "observer", "seed", "number")
 """The fields that name a row. The first one that a row has is its name."""
+NODE_COLUMNS = ("NODE", "Node", "OBSERVER", "HOLDER", "OWNER")
 FIELD = re.compile(r"\{(\w+(?:\.\w+)*)\}")
 
 Json: TypeAlias = "str | int | float | bool | Sequence[Json] | Mapping[str, Json] | None"
@@ -444,14 +445,31 @@ def table_lines(
         import shutil
 
         at = _fitting(table, at, shutil.get_terminal_size().columns)
-    columns, rows = [table.columns[i] for i in at], [[row[i] for i in at] for row in table.rows]
+    order = _natural_order(table)
+    if table.columns[:1] == ("OBSERVER",):  # its other columns are nodes too
+        at[1:] = sorted(at[1:], key=lambda i: natural_key(table.columns[i]))
+    columns = [table.columns[i] for i in at]
+    rows = [[table.rows[row][i] for i in at] for row in order]
     if plain(stream):
         lines = list(aligned(columns, rows, table.right))
     else:
         lines = list(
-            _coloured(columns, rows, table.right, {(i, at.index(j)) for i, j in marked if j in at})
+            _coloured(
+                columns,
+                rows,
+                table.right,
+                {(order.index(i), at.index(j)) for i, j in marked if j in at},
+            )
         )
     return [*table.above, *(lines if header else lines[1:]), *table.below]
+
+
+def _natural_order(table: Table) -> list[int]:
+    """The rows as people get them: sorted by node if they begin with one, or else as they are."""
+    names = [(i, name) for i, name in enumerate(table.columns) if name != "--"]
+    nodes = [i for i, _ in takewhile(lambda column: column[1] in NODE_COLUMNS, names)]
+    rows = table.rows
+    return sorted(range(len(rows)), key=lambda row: [natural_key(rows[row][i]) for i in nodes])
 
 
 def _fitting(table: Table, at: Sequence[int], width: int) -> list[int]:

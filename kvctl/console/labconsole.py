@@ -80,7 +80,7 @@ class LabConsole(Console):
     ) -> None:
         """`KVCTL_HOME` must be that of the lab. `after` is said at its end."""
         local, target = load("local"), named_target("local")
-        diagnoser = Diagnoser(target, local=True)
+        diagnoser = Diagnoser(target, local)
         feed = LiveFeed(Sampler(Poller(cluster.addresses, local, diagnoser=diagnoser)))
         runner = Runner(cluster.parser, target, local.name)
         super().__init__(feed, runner=runner, asker=Asker(target), cluster=local, commands=commands)

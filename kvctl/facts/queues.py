@@ -46,6 +46,8 @@ class GroupFacts(Struct, frozen=True):
     backlog: q.GroupBacklog
     waiting: int
     outlook: Outlook
+    read_per_s: float | None = None
+    """None until the stream was read twice."""
 
 
 class QueueFacts(Struct, frozen=True, kw_only=True):
@@ -70,8 +72,13 @@ class QueueFacts(Struct, frozen=True, kw_only=True):
 
     @property
     def slowest_group(self) -> GroupFacts | None:
-        """The group with the highest lag."""
-        return max(self.groups, key=lambda group: group.backlog.lag, default=None)
+        """The group with the largest backlog."""
+        return max(self.groups, key=lambda group: group.backlog.unfinished, default=None)
+
+    @property
+    def lagging_groups(self) -> list[GroupFacts]:
+        """The groups whose backlog grows, or stands still because nothing is finished."""
+        return [group for group in self.groups if group.outlook.trend in (GROWING, IDLE)]
 
     @property
     def outlook(self) -> Outlook:
@@ -188,18 +195,27 @@ def _points(intervals: Sequence[q.QueueInterval], until_ms: int) -> Iterable[Que
         yield QueuePoint(start_ms + QUEUE_INTERVAL_MS, length, *_rates(within, QUEUE_INTERVAL_MS))
 
 
+def _entries_read(earlier: q.GroupBacklog, later: q.GroupBacklog) -> int:
+    """Trimming unread entries advances the position too, but not the last id."""
+    return 0 if earlier.last_id == later.last_id else max(0, later.position - earlier.position)
+
+
 def with_state(
     queue: QueueFacts, state: q.QueueState, earlier: q.QueueState, seconds: float
 ) -> QueueFacts:
     """A queue as it was read just now. `earlier` is what was read so many seconds ago."""
-    lags = {group.name: group.lag for group in earlier.groups} if seconds else {}
+    known = {group.name: group for group in earlier.groups} if seconds else {}
     groups = []
     for group in state.groups:
-        outlook = Outlook() if group.lag else Outlook(EMPTY, 0.0)
-        if group.name in lags:
-            change_per_s = (group.lag - lags[group.name]) / seconds
-            outlook = outlook_of(group.lag, change_per_s, queue.in_per_s)
-        groups.append(GroupFacts(group, queue.waiters.get(q.GROUP_WAITER + group.name, 0), outlook))
+        outlook = Outlook() if group.unfinished else Outlook(EMPTY, 0.0)
+        read_per_s = None
+        if before := known.get(group.name):
+            change_per_s = (group.unfinished - before.unfinished) / seconds
+            outlook = outlook_of(group.unfinished, change_per_s, queue.in_per_s)
+            if before.last_id and group.last_id:  # an older node sends neither
+                read_per_s = _entries_read(before, group) / seconds
+        waiting = queue.waiters.get(q.GROUP_WAITER + group.name, 0)
+        groups.append(GroupFacts(group, waiting, outlook, read_per_s))
     history = queue.history
     if history:
         history = (*history[:-1], replace(history[-1], length=state.length))

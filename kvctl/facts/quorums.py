@@ -20,7 +20,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvctl.facts.health import protocols, reached, set_bits, unsure
-from kvctl.output import Json
+from kvctl.output import Json, natural_key
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.ring import Ring, majority
@@ -132,12 +132,12 @@ def counts_text(lost: int, one_failure_away: int, safe: int) -> str:
 
 def side_text(nodes: Sequence[str], served: int, q: int) -> str:
     """What one side of a split can serve, in the words that every command uses."""
-    return f"{','.join(nodes)} can serve {served} of {q} partitions"
+    return f"{','.join(sorted(nodes, key=natural_key))} can serve {served} of {q} partitions"
 
 
 def puts_text(sides: Sequence[tuple[Sequence[str], bool]]) -> str:
     """Which sides of a split accept puts in mode `eventual`, in the words that every command uses."""
-    accepting = [",".join(nodes) for nodes, accepts in sides if accepts]
+    accepting = [",".join(sorted(nodes, key=natural_key)) for nodes, accepts in sides if accepts]
     if len(accepting) == len(sides):
         return "every side accepts puts in mode eventual"
     if not accepting:

@@ -112,6 +112,12 @@ class Finding(Struct, frozen=True):
     """What clients saw meanwhile."""
     remark: bool = False
     """Whether the detail is worth reading although the check passed."""
+    variant: str = ""
+    """Which case of its rule it is, such as `loss` or `delay` of a bad link."""
+    injected: tuple[str, ...] = ()
+    """The ids of the injected faults that explain it."""
+    same_as: str = ""
+    """The node whose finding of this rule is about the same disk or CPU."""
 
 
 def findings(

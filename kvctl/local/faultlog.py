@@ -49,6 +49,8 @@ class FaultLog(Struct):
     faults: list[Fault] = []
     acts: list[Event] = []
     """What was done to nodes from outside, and how they ended. `down` and `up` keep it."""
+    ended: list[Fault] = []
+    """The latest faults that are over. Their `expires` is when they ended."""
 
     def tell(self, kind: str, text: str, at_ms: int | None = None) -> None:
         """Record what happened to a node, as an event that no node can tell. Once is enough."""
@@ -71,7 +73,10 @@ class FaultLog(Struct):
         return fault
 
     def drop(self, fault: Fault) -> None:
-        """Remove a fault."""
+        """Remove a fault, and remember it if it was in force."""
+        if fault.state == ACTIVE:
+            over = msgspec.structs.replace(fault, expires=time.time_ns() // 1_000_000, timer=None)
+            self.ended = [*self.ended, over][-ACTS_MAX:]
         self.faults = [f for f in self.faults if f.id != fault.id]
 
     def of(self, target: str) -> list[Fault]:

@@ -7,21 +7,38 @@ time shows its last minutes in the same detail as a short one.
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
+from itertools import chain, combinations, product
 
 from msgspec.structs import replace
 
 from kvctl.client.admin.history import ClusterHistory
 from kvctl.client.blocking import Client
 from kvctl.client.errors import KvError
+from kvctl.facts.damage import key_name
 from kvctl.facts.diagnosis.causes import Diagnosis, notes, unseen
+from kvctl.facts.diagnosis.injected import Injection, ended_injections, labelled, with_label
+from kvctl.facts.diagnosis.shared import mark_shared
 from kvctl.facts.diagnosis.summaries import suspects, with_details
+from kvctl.facts.evidence import Evidence
+from kvctl.facts.health import UP, reports_of, states
+from kvctl.facts.health import silent as silent_members
+from kvctl.facts.quorums import of_cluster
+from kvctl.facts.rules import WARN, Finding
+from kvctl.local.faultlog import FaultLog
+from kvctl.operate.nodefaults import gather
+from kvctl.operate.queues import QueueReader
 from kvctl.output import show, suggest, tally, utc
 from kvnode import config
+from kvnode.protocol.faults import PARTITION, Fault
+from kvnode.protocol.requests import ClusterReport
+from kvnode.protocol.types import NodeId
 
 TIMEOUT_S = 4.0
 """The node that matters most may be the slowest."""
+QUEUES_READ = 20
 RECENT_S = 900
 DETAILS_S = 1_200
 """So much of the time before that is fetched in detail, where summaries stand out."""
@@ -40,16 +57,19 @@ def diagnose(
     until_ms: int | None = None,
     silent: Sequence[str] = (),
     local: bool = True,
+    processes: FaultLog | None = None,
 ) -> Diagnosis:
     """Judge the `since_s` seconds before `until_ms`, or before now.
 
     The `silent` nodes are not asked. `local`: whether `kvctl up` started the cluster.
+    `processes` has the faults of such a cluster's processes.
     """
     end_ms = round(time.time() * 1_000) if until_ms is None else until_ms
     length_ms = round(since_s * 1_000)
     skipped: list[str] = []
     try:
-        racks = {str(member.id): member.rack for member in client.admin.ring().members}
+        members = client.admin.ring().members
+        racks = {str(member.id): member.rack for member in members}
         nodes = [node for node in racks if node not in silent]
         step_s = config.HISTORY_STEPS_S[0 if len(racks) <= DETAILED_MEMBERS_MAX else 1]
         fetch = partial(client.admin.history, step_s=step_s, nodes=nodes, timeout=TIMEOUT_S)
@@ -66,7 +86,78 @@ def diagnose(
     history = replace(history, missing=history.missing | dict.fromkeys(silent, "did not answer"))
     since_ms = end_ms - length_ms
     found = notes(history, racks, local=local)
+    if found:
+        injections = [*ended_injections(history), *_process_injections(processes)]
+        with suppress(KvError):
+            injections += _active_injections(gather(client, history.nodes).faults)
+        found = [labelled(finding, injections, history) for finding in found]
+        found = mark_shared(
+            found, {show(member.id): member.address.rpartition(":")[0] for member in members}
+        )
+        with suppress(KvError):
+            found = _name_lagging_groups(client, found)
     return Diagnosis(since_ms, end_ms, found, [*unseen(history, since_ms, end_ms), *skipped])
+
+
+def label_present(finding: Finding, cluster: ClusterReport, processes: FaultLog | None) -> Finding:
+    """Label a warning of `check` about members or the network, if faults explain all of it."""
+    if finding.state != WARN:
+        return finding
+    if finding.rule == "members":
+        away = {
+            m.id
+            for m, state in zip(cluster.ring.members, states(cluster), strict=True)
+            if state != UP
+        }
+        away.update(silent_members(cluster))
+        faults = [f for f in _process_injections(processes) if f.node in away and not f.until_ms]
+        if away == {fault.node for fault in faults}:
+            return with_label(finding, faults)
+    if finding.rule == "network":
+        cuts = {r.id: [f for f in r.faults if f.kind == PARTITION] for r in reports_of(cluster)}
+        sides = combinations((side.nodes for side in of_cluster(cluster).sides), 2)
+        links = [(NodeId(a), NodeId(b)) for first, other in sides for a, b in product(first, other)]
+        if all(any(f.cuts(a, b) or f.cuts(b, a) for f in chain(*cuts.values())) for a, b in links):
+            return with_label(finding, _active_injections(cuts))
+    return finding
+
+
+def _active_injections(faults: Mapping[NodeId, Sequence[Fault]]) -> list[Injection]:
+    return [
+        Injection(id=fault.id, kind=fault.kind, node=node, since_ms=fault.since, peers=fault.peers)
+        for node, own in faults.items()
+        for fault in own
+    ]
+
+
+def _process_injections(log: FaultLog | None) -> list[Injection]:
+    if log is None:
+        return []
+    ends = [*((fault, fault.expires) for fault in log.ended), *((f, None) for f in log.faults)]
+    return [
+        Injection(id=f.id, kind=f.kind, node=f.target, since_ms=f.since, until_ms=until_ms)
+        for f, until_ms in ends
+    ]
+
+
+def _name_lagging_groups(client: Client, found: list[Finding]) -> list[Finding]:
+    """The history has no names of groups, so a stream that still grows is read."""
+    growing = [f for f in found if f.rule == "growing queue" and f.ended_ms is None]
+    if not growing:
+        return found
+    queues = QueueReader(QUEUES_READ).read(client).queues
+    groups = {key_name(queue.key): queue.slowest_group for queue in queues}
+    named = []
+    for finding in found:
+        if finding in growing and (group := groups.get(finding.subjects[0])):
+            backlog = group.backlog
+            text = (
+                f"its group {show(backlog.name)} lags: {backlog.lag:,} entries are unread, "
+                f"and {backlog.pending:,} are pending"
+            )
+            finding = replace(finding, evidence=(*finding.evidence, Evidence(text)))
+        named.append(finding)
+    return named
 
 
 def _fetch_details(

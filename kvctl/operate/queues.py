@@ -63,9 +63,9 @@ class QueueReader:
         )
 
     def read_with_trends(self, client: Client) -> ClusterQueues:
-        """The same, and once more if a group lags: its trend needs two reads."""
+        """The same, and once more for a new group: its trend and its rate need two reads."""
         found = self.read(client)
-        if all(group.outlook.trend for queue in found.queues for group in queue.groups):
+        if all(g.read_per_s is not None for queue in found.queues for g in queue.groups):
             return found
         time.sleep(LAG_S)
         return self.read(client)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
+from kvctl.facts.diagnosis.shared import without_repeats
 from kvctl.facts.happenings import Happening, happening, happenings
 from kvctl.facts.health import (
     UP,
@@ -280,9 +281,10 @@ def check_view(
     ]
     rows = tuple((f.state, f.rule, show(f.detail), show(f.next) or "-") for f in found)
     title = summary(found)
-    if notes:
-        title += f"; {tally(len(notes), 'note')}, which kvctl diagnose explains"
-    listed = worst_first([*found, *notes])
+    shown = without_repeats(notes)
+    if shown:
+        title += f"; {tally(len(shown), 'note')}, which kvctl diagnose explains"
+    listed = worst_first([*found, *shown])
     unfolded = [f for f in listed if f.state != OK or f.remark]
     brief = [title, *map(_finding_text, unfolded)]
     if folded := len(listed) - len(unfolded):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from kvctl.facts.diagnosis.shared import without_repeats
 from kvctl.facts.evidence import Evidence
 from kvctl.facts.health import span
 from kvctl.facts.rules import NOTE, Finding
@@ -20,7 +21,7 @@ def diagnosis_view(found: Sequence[Finding], diagnosis: Diagnosis) -> View:
         {**finding_object(finding), "evidence": [_evidence(each) for each in finding.evidence]}
         for finding in found
     ]
-    blocks = [_block(finding) for finding in found]
+    blocks = [_block(finding) for finding in without_repeats(found)]
     if not found:
         length = span(diagnosis.until_ms - diagnosis.since_ms)
         blocks.append(f"no finding in the {length} before {utc(diagnosis.until_ms)}")
@@ -52,12 +53,15 @@ def finding_object(finding: Finding) -> Object:
         "ended": utc(finding.ended_ms),
         "effect": finding.effect or None,
         "next": finding.next,
+        "injected": list(finding.injected),
+        "same_as": finding.same_as or None,
     }
 
 
 def headline(finding: Finding) -> str:
     """A finding in one line."""
-    return f"[{finding.state}] {finding.rule}: {_detail(finding)}"
+    label = " (injected)" if finding.injected else ""
+    return f"[{finding.state}] {finding.rule}: {_detail(finding)}{label}"
 
 
 def _detail(finding: Finding) -> str:

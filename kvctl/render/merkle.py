@@ -94,15 +94,15 @@ def _hashes(joined: bytes) -> tuple[bytes, ...]:
 
 
 def keys_covered(trace: ExchangeTrace, ring: Ring, reports: Sequence[NodeReport | None]) -> int:
-    """Estimate the keys of the partition. Nodes count keys only in all, so this is the mean over
-    the partitions of the fuller side.
+    """Estimate the keys of the partition. The node's own estimate can be too low, so this is at least
+    the mean over the partitions of the fuller side.
     """
     means = [
         report.live_rows / max(1, ring.places(report.id)[0])
         for report in reports
         if report is not None and report.id in (trace.node, trace.peer)
     ]
-    return max(round(max(means, default=0)), trace.keys_repaired)
+    return max(round(max(means, default=0)), trace.keys_estimated, trace.keys_repaired)
 
 
 # ---- in words ----------------------------------------------------------------------------------

@@ -13,8 +13,10 @@ TITLES = (
     "QUEUE", "DB", "TYPE", "LENGTH", "HISTORY", "IN/S", "OUT/S", "WAITING", "LAG", "PENDING",
     "EMPTY IN",
 )  # fmt: skip
-GROUP_TITLES = ("GROUP", "CONSUMERS", "WAITING", "LAG", "PENDING", "EMPTY IN")
-NUMBERS = frozenset(("DB", "LENGTH", "IN/S", "OUT/S", "WAITING", "LAG", "PENDING", "CONSUMERS"))
+GROUP_TITLES = ("GROUP", "CONSUMERS", "WAITING", "LAG", "PENDING", "READ/S", "EMPTY IN")
+NUMBERS = frozenset(
+    ("DB", "LENGTH", "IN/S", "OUT/S", "WAITING", "LAG", "PENDING", "CONSUMERS", "READ/S")
+)
 SHED = ("TYPE", "DB", "PENDING", "HISTORY", "LAG", "WAITING")
 """The columns that a narrow terminal does without, the first one first."""
 NONE_IN_USE = "no list or stream is in use"
@@ -45,7 +47,7 @@ def queue_cells(queue: QueueFacts) -> tuple[str, ...]:
         _rate(queue.in_per_s),
         _rate(queue.out_per_s),
         str(queue.waiting),
-        str(slowest.backlog.lag) if slowest else "",
+        str(max(group.backlog.lag for group in queue.groups)) if slowest else "",
         str(sum(group.backlog.pending for group in queue.groups)) if slowest else "",
         _empty_in(queue.outlook),
     )
@@ -55,7 +57,17 @@ def group_cells(group: GroupFacts) -> tuple[str, ...]:
     """The cells below `GROUP_TITLES`."""
     backlog = group.backlog
     counts = backlog.consumers, group.waiting, backlog.lag, backlog.pending
-    return show(backlog.name), *map(str, counts), _empty_in(group.outlook)
+    rate = "" if group.read_per_s is None else _rate(group.read_per_s)
+    return show(backlog.name), *map(str, counts), rate, _empty_in(group.outlook)
+
+
+def laggards(found: ClusterQueues) -> list[str]:
+    """Names each consumer group that does not keep up."""
+    return [
+        f"group {show(group.backlog.name)} of {show(split_key(queue.key)[1])} lags"
+        for queue in found.queues
+        for group in queue.lagging_groups
+    ]
 
 
 def caveats(found: ClusterQueues) -> list[str]:
@@ -96,6 +108,8 @@ def _group_json(group: GroupFacts) -> Object:
         "waiting": group.waiting,
         "lag": group.backlog.lag,
         "pending": group.backlog.pending,
+        "backlog": group.backlog.unfinished,
+        "read_per_s": group.read_per_s and round(group.read_per_s, 2),
         **_outlook_json(group.outlook),
     }
 
@@ -125,13 +139,14 @@ def _queue_json(queue: QueueFacts) -> Object:
 
 
 def _group_line(queue: QueueFacts, group: GroupFacts) -> str:
-    name, _, waiting, lag, pending, empty_in = group_cells(group)
+    name, _, waiting, lag, pending, rate, empty_in = group_cells(group)
     consumers = tally(group.backlog.consumers, "consumer")
     if group.outlook.trend == DRAINING:
         empty_in = f"empty in {empty_in}"
+    reads = f", reads {rate}/s" if rate else ""
     return (
-        f"group {name} of {show(split_key(queue.key)[1])}: lag {lag} ({empty_in}), "
-        f"{pending} pending, {consumers}, {waiting} waiting"
+        f"group {name} of {show(split_key(queue.key)[1])}: backlog {group.backlog.unfinished} "
+        f"({empty_in}), lag {lag}, {pending} pending{reads}, {consumers}, {waiting} waiting"
     )
 
 
@@ -147,7 +162,7 @@ def queues_view(found: ClusterQueues) -> View:
         "missing_nodes": list(found.missing),
     }
     rows = tuple(map(queue_cells, found.queues))
-    notes = *groups, *caveats(found)
+    notes = *groups, *laggards(found), *caveats(found)
     table = Table(TITLES, rows, NUMBERS, shed=SHED, below=("", *notes) if notes else ())
     return View(
         "queues", data, table, lines, text=None if rows else "\n".join((NONE_IN_USE, *notes))

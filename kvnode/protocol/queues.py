@@ -74,6 +74,14 @@ class GroupBacklog(Struct, frozen=True, array_like=True, gc=False):
     consumers: int
     lag: int
     pending: int
+    last_id: bytes = b""
+    position: int = 0
+    """The last entry that it has read, and how many the stream has had up to that one."""
+
+    @property
+    def unfinished(self) -> int:
+        """Its backlog: the entries that it has not read, or has not acknowledged."""
+        return self.lag + self.pending
 
 
 class QueueState(Struct, frozen=True, array_like=True, gc=False):

@@ -106,6 +106,8 @@ class ExchangeTrace(Struct, frozen=True, array_like=True, gc=False):
     bytes_sent: int
     problem: Text = ""
     """Why it was given up; empty if it was finished."""
+    keys_estimated: int = 0
+    """About how many keys `node` has in the partition. 0 if the roots were equal, or it is unknown."""
 
 
 class RepairView(Struct, frozen=True, array_like=True, gc=False):

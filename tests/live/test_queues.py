@@ -100,3 +100,15 @@ async def test_the_screen_shows_the_groups_of_the_selected_stream(node):
         await pilot.press("enter")
         while not isinstance(app.screen, KeyPage):
             await pilot.pause(0.05)
+
+
+def test_jobs_that_are_read_and_never_acknowledged_are_a_backlog():
+    def state(added):
+        reader = q.GroupBacklog(b"reader", 1, 0, added, b"%d" % added, added)
+        trimmed = q.GroupBacklog(b"trimmed", 1, 0, 0, b"1", added)
+        return q.QueueState(STREAM, 0, (reader, trimmed))
+
+    queue = with_state(QueueFacts(key=b"s", kind=STREAM), state(300), state(100), 2)
+    assert queue.outlook.trend == "growing"
+    assert [group.read_per_s for group in queue.groups] == [100, 0]
+    assert [group.backlog.name for group in queue.lagging_groups] == [b"reader"]

@@ -454,7 +454,7 @@ def explain(
         typer.Option(
             "--partition",
             metavar="P",
-            help="Show whether the replicas of a partition differ, and why.",
+            help="Draw the Merkle trees of a partition, and show whether its replicas differ.",
         ),
     ] = None,
     sort_key: SortKey = None,

@@ -26,6 +26,7 @@ SAME: dict[str, tuple[str, ...]] = {
     "persist": ("expire",),
     "nodes": ("node", "ls"),
     "ps": ("node", "ls"),
+    "merkle": ("repair",),
     "top": ("dashboard",),
 }
 """What another word stands for."""
@@ -90,6 +91,8 @@ INSTEAD = {
     "node rm": "kvctl cluster leave NODE",
     "node delete": "kvctl cluster leave NODE",
     "node list": "kvctl node ls",
+    "isolate": "kvctl fault partition NODE",
+    "fault isolate": "kvctl fault partition NODE",
     "fault split": "kvctl fault partition A,B C,D,E",
     "cluster nodes": "kvctl node ls",
     "cluster info": "kvctl status",

@@ -226,7 +226,6 @@ BY_METAVAR: dict[str, Callable[[Slot], list[Candidate]]] = {
     "OLD": nodes,
     "NEW": nodes,
     "NODE,...": node_list,
-    "[NODE,...]": node_list,
     "NODE[>PEER]": links,
     "KEY": keys,
     "KEY...": keys,

@@ -16,10 +16,13 @@ from kvnode.protocol.types import MODES
 
 PROFILES = ("calm", "rough", "hostile")
 """How bad a simulated run gets."""
-_UNITS = {"": 1.0, "ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
+_UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 _BYTES = {"": 1, "K": 10**3, "M": 10**6, "G": 10**9, "T": 10**12}
 SECONDS_MAX = 100 * 365 * 86400
-_TIME = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d|)")
+_PART = r"(\d+(?:\.\d+)?) ?(ms|s|m|h|d)"
+_TIME = re.compile(rf"(?:{_PART} ?){{1,5}}")
+_THOUSANDS = re.compile(r"^[1-9]\d{0,2}(?:,\d{3})+(?!\d)")
+_CLOCK = re.compile(r"\d\d:\d\d(?::\d\d(?:\.\d+)?)?Z?")
 
 
 class Usage(KvError):
@@ -65,24 +68,40 @@ def writer_name(text: str) -> str:
 
 
 def seconds(text: str) -> float:
-    """Read a time: `250ms`, `30s`, `5m`, `3h`, `1d` or plain seconds. Raises `Usage`."""
-    match = _TIME.fullmatch(text)
-    if match is None:
+    """Read a time: `250ms`, `30s`, `1m30s`, `3h`, `1d` or plain seconds. Raises `Usage`."""
+    plain = _without_commas(text)
+    if re.fullmatch(r"\d+(?:\.\d+)?", plain):
+        plain += "s"
+    parts = re.findall(_PART, plain) if _TIME.fullmatch(plain) else []
+    units = [_UNITS[unit] for _, unit in parts]
+    if not parts or units != sorted(set(units), reverse=True):
         raise Usage(f"{text!r} is not a time: write 250ms, 30s, 5m, 3h, 1d or plain seconds")
-    found = float(match[1]) * _UNITS[match[2]]
+    found = sum(float(number) * _UNITS[unit] for number, unit in parts)
     if found > SECONDS_MAX:
         raise Usage(f"{text!r} is more than a hundred years")
     return found
 
 
+def _without_commas(text: str) -> str:
+    return _THOUSANDS.sub(lambda number: number[0].replace(",", ""), text)
+
+
 def moment_ms(text: str) -> int:
-    """Read an ISO 8601 time, which is local without a zone, or `10m` for so long ago. Raises `Usage`."""
+    """Read an ISO 8601 time, which is local without a zone, or `10m` for so long ago.
+
+    A time of day alone is in UTC, as kvctl prints it, and within the last day. Raises `Usage`.
+    """
     from datetime import UTC, datetime
 
-    if _TIME.fullmatch(text) and not text[-1].isdigit():
-        return round((datetime.now(UTC).timestamp() - seconds(text)) * 1000)
+    now = datetime.now(UTC)
+    plain = text.removesuffix(" ago").replace(" UTC", "Z")
+    if _TIME.fullmatch(plain):
+        return round((now.timestamp() - seconds(plain)) * 1000)
     try:
-        return round(datetime.fromisoformat(text).timestamp() * 1000)
+        if _CLOCK.fullmatch(plain):
+            today = datetime.fromisoformat(f"{now.date()}T{plain.removesuffix('Z')}Z")
+            return round((today.timestamp() - (_UNITS["d"] if today > now else 0)) * 1000)
+        return round(datetime.fromisoformat(plain).timestamp() * 1000)
     except (ValueError, OverflowError):
         raise Usage(
             f"{text!r} is not a time: write 2030-01-31T14:05Z, or 10m for ten minutes ago"
@@ -123,7 +142,9 @@ def count(text: str | None, letter: str) -> str | None:
 
 def byte_count(text: str) -> int:
     """Read a size: `20MB`, `500KB`, `1GB` or plain bytes. Raises `Usage`."""
-    match = re.fullmatch(r"(\d{1,15}(?:\.\d{1,6})?) ?([kKMGT]?)B?", text)
+    match = re.fullmatch(
+        r"(\d{1,15}(?:\.\d{1,6})?) ?([kKMGT]?)(?:B|bytes?)?", _without_commas(text)
+    )
     if match is None:
         raise Usage(f"{text!r} is not a size: write 20MB, 500KB, 1GB or plain bytes")
     return round(float(match[1]) * _BYTES[match[2].upper()])
@@ -139,7 +160,7 @@ def per_second(text: str) -> int:
 
     Raises `Usage` if it is none, and `Invalid` if no node accepts it.
     """
-    match = re.fullmatch(r"(\d{1,9})(?:/s)?", text)
+    match = re.fullmatch(r"(\d{1,9})(?:/s)?", _without_commas(text))
     if match is None:
         raise Usage(f"{text!r} is not a rate: write 500 or 500/s")
     if not 1 <= int(match[1]) <= HINTS_PER_S_CEILING:

@@ -8,6 +8,7 @@ an error.
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Annotated, Any
@@ -19,7 +20,7 @@ from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import Usage, seconds, share, signed_seconds
 from kvctl.cli.nodes.localcluster import ClusterName, NodeArg
 from kvctl.effects import Destroys
-from kvctl.output import suggest
+from kvctl.output import natural_key, suggest
 from kvnode import config
 
 if TYPE_CHECKING:
@@ -186,7 +187,8 @@ def _check(fault: Fault, for_ms: int, members: list[str]) -> None:
     for node in (*fault.nodes, *fault.peers):
         if node not in members:
             raise NoSuchObject(
-                f"the cluster has no node {node}: it has {', '.join(members)}", "kvctl node ls"
+                f"the cluster has no node {node}: it has {', '.join(sorted(members, key=natural_key))}",
+                "kvctl node ls",
             )
     problem = problem_of(fault, members) or time_problem(for_ms)
     if problem:
@@ -208,10 +210,15 @@ def partition(
     name: ClusterName = None,
 ) -> None:
     """Partition the network between two groups of nodes. Clients still reach both groups."""
+    if other is None and (printed := re.fullmatch(r"(.+)([|>])(.+)", one)):  # as `fault ls` has it
+        one, joint, other = printed.groups()
+        one_way = one_way or joint == ">"
     side = names(one)
     if other is None:
         members = client_of(ctl, name).admin.ring().members
-        peers: tuple[str, ...] = tuple(member.id for member in members if member.id not in side)
+        peers: tuple[str, ...] = tuple(
+            sorted((m.id for m in members if m.id not in side), key=natural_key)
+        )
     else:
         peers = names(other)
     order = Order("partition", side, peers, one_way=one_way)

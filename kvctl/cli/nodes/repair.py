@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from kvctl.facts.repair import Run
     from kvnode.protocol.requests import ClusterReport
 
-app = group("Compare replicas and repair their differences.")
+app = group("Compare replicas by Merkle trees, and repair their differences.")
 POLL_S, WATCH_S = 0.1, 1.0
 
 Show = Callable[["Run", "ClusterReport"], None]

@@ -48,6 +48,7 @@ def status(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
 
 def check(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
     """Run the health checks. Exits with 0, 10 (degraded) or 11 (critical)."""
+    from kvctl.facts.diagnosis.shared import without_repeats
     from kvctl.render.cluster import check_lines, check_view, exit_of
     from kvctl.render.diagnosis import headline
 
@@ -58,7 +59,7 @@ def check(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
     if ctl.piped_by_default:
         # Scripts read these lines: there is one for each rule.
         print(check_lines(found), flush=True)
-        for note in notes:
+        for note in without_repeats(notes):
             ctl.note(headline(note))
     else:
         ctl.show(check_view(found, notes, fold=fold))
@@ -75,26 +76,35 @@ def _checked(ctl: Ctl) -> tuple[list[Finding], list[Finding]]:
 
 
 def _findings(
-    ctl: Ctl, since_s: float, until_ms: int | None = None, *, ask_all: bool = False
+    ctl: Ctl, since_s: float, until_ms: int | None = None, *, is_diagnosis: bool = False
 ) -> tuple[list[Finding], Diagnosis]:
     """What the rules find in the present state, and in the history.
 
-    ask_all: also wait for the history of nodes that gave no report in time.
+    is_diagnosis: also wait for the history of nodes that gave no report in time, and label the
+    warnings that injected faults explain. Scripts read those of `check` as they are.
     """
     from kvctl.facts.health import silent
     from kvctl.facts.rules import findings
     from kvctl.facts.unsupported import unsupported_notes
-    from kvctl.operate.diagnose import diagnose
+    from kvctl.operate.diagnose import diagnose, label_present
     from kvctl.operate.modes import check_modes
+    from kvctl.operate.ports import port_notes
 
     cluster = ctl.look()
     client = ctl.client()
-    local = local_cluster(ctl) is not None
+    own = local_cluster(ctl)
+    local = own is not None
+    processes = own.faults() if own else None
     found = [*findings(cluster, ended_nodes(ctl), local=local), check_modes(client)]
-    skipped = [] if ask_all else silent(cluster)
-    diagnosis = diagnose(client, since_s, until_ms=until_ms, silent=skipped, local=local)
+    if is_diagnosis:
+        found = [label_present(finding, cluster, processes) for finding in found]
+    skipped = [] if is_diagnosis else silent(cluster)
+    diagnosis = diagnose(
+        client, since_s, until_ms=until_ms, silent=skipped, local=local, processes=processes
+    )
     if until_ms is None:
         diagnosis.notes.extend(unsupported_notes(filter(None, cluster.reports)))
+        diagnosis.notes.extend(port_notes(cluster))
     return found, diagnosis
 
 
@@ -122,7 +132,7 @@ def diagnose(
     until_ms = None if until is None else moment_ms(until)
     if until_ms is not None and not 0 < until_ms <= (time.time() + since_s) * 1_000:
         raise Usage(f"--until must be between 1970 and now, not {until!r}")
-    present, diagnosis = _findings(ctl, since_s, until_ms, ask_all=True)
+    present, diagnosis = _findings(ctl, since_s, until_ms, is_diagnosis=True)
     found = most_important_first(present, diagnosis.notes) if until is None else diagnosis.notes
     view = diagnosis_view(found, diagnosis)
     if ctl.piped_by_default:

@@ -101,7 +101,7 @@ def live_console(target: Target, *, readonly: bool, record: Path | None = None) 
     cluster = local_cluster_of(target)
     recorder = Recorder(record) if record is not None else None
     runner = Runner(parse_line, target, cluster.name if cluster else None)
-    poller = Poller(target.addresses, cluster, target, Diagnoser(target, local=cluster is not None))
+    poller = Poller(target.addresses, cluster, target, Diagnoser(target, cluster))
     return Console(
         LiveFeed(Sampler(poller), recorder, str(record or "")),
         readonly=readonly,

@@ -17,7 +17,9 @@ from msgspec.structs import replace
 
 from kvctl.client.errors import KvError
 from kvctl.facts.diagnosis.causes import Diagnosis
+from kvctl.facts.diagnosis.shared import without_repeats
 from kvctl.facts.rules import Finding
+from kvctl.local.cluster import Cluster
 from kvctl.operate.diagnose import diagnose
 from kvctl.target import Target
 
@@ -32,9 +34,9 @@ NOTES_MAX, SERIES_MAX = 20, 6
 class Diagnoser:
     """The diagnoses of one cluster."""
 
-    def __init__(self, target: Target, *, local: bool) -> None:
+    def __init__(self, target: Target, cluster: Cluster | None) -> None:
         self._target = target
-        self._local = local
+        self._cluster = cluster
         self._due = 0.0
         self._results: deque[Diagnosis] = deque(maxlen=1)
 
@@ -54,8 +56,11 @@ class Diagnoser:
         try:
             # The poll itself reports a cluster that cannot be reached.
             with suppress(KvError), self._target.client() as client:
-                found = diagnose(client, silent=silent, local=self._local)
-                notes = [_with_few_series(note) for note in found.notes[:NOTES_MAX]]
+                log = self._cluster.faults() if self._cluster else None
+                found = diagnose(client, silent=silent, local=log is not None, processes=log)
+                notes = [
+                    _with_few_series(note) for note in without_repeats(found.notes)[:NOTES_MAX]
+                ]
                 self._results.append(replace(found, notes=notes))
         finally:
             pause_s = (time.thread_time() - began) / CPU_SHARE

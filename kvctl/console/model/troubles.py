@@ -180,6 +180,8 @@ def _diagnosed(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
     repeats: Counter[str] = Counter()
     for note in view.diagnosis.notes:
         what = f"{note.rule}: {', '.join(note.subjects)}" if note.subjects else note.rule
+        if note.injected:
+            what += " (injected)"
         repeats[what] += 1
         ends = "ongoing"
         if note.ended_ms is not None:

@@ -72,7 +72,10 @@ def _summary(found: facts.ClusterQueues) -> tuple[Cell, ...]:
     for trend in (facts.GROWING, facts.DRAINING):
         if trends[trend]:
             parts += [", ", (f"{trends[trend]} {trend}", TREND_TONES[trend])]
-    return (*parts, *((f"; {note}", "warn") for note in render.caveats(found)))
+    return (
+        *parts,
+        *((f"; {note}", "warn") for note in (*render.caveats(found), *render.laggards(found))),
+    )
 
 
 def _length(value: float) -> str:

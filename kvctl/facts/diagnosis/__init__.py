@@ -13,5 +13,7 @@ reads.py     cache misses, and keys with many siblings
 audit.py     the destructive commands just before an incident
 unexplained.py latency and errors that no other rule explains
 summaries.py which summaries of a long history deserve a look at their samples
+injected.py     labels the findings that an injected fault explains
+shared.py       marks the findings that are about one disk or CPU
 wording.py   times, durations and names in sentences
 """

@@ -248,6 +248,7 @@ def _finding(timeline: Timeline, cause: RootCause, times: int, *, local: bool) -
         subjects=incident.subjects,
         began_ms=episode.began_ms,
         ended_ms=None if episode.ongoing else episode.ended_ms,
+        variant=incident.kind,
         evidence=tuple(evidence),
         effect="; ".join(filter(None, (incident.effect, _effect(timeline, episode)))),
     )

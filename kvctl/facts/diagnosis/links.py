@@ -134,6 +134,7 @@ def _incident(timeline: Timeline, ends: tuple[str, ...], links: Sequence[BadLink
         subjects=tuple(map(show, ends)),
         sentence=sentence,
         evidence=(loss, delay) if lossy else (delay, loss),
+        kind="loss" if lossy else "delay",
         next=f"run mtr and ip -s link on {listed(ends)}: look for a saturated or faulty link",
     )
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from kvctl.facts.damage import key_name
+from kvctl.facts.diagnosis.machines import is_starved
 from kvctl.facts.diagnosis.timeline import (
     Episode,
     Hit,
@@ -134,13 +135,25 @@ def contended_keys(timeline: Timeline) -> Iterator[Incident]:
             f"{conflicts * 1_000 / episode.length_ms:,.0f} conflicts a second",
             evidence=(Evidence(text, "conflicts", "/s", plot),),
             effect="requests for this key queue up or start again",
-            next="split the key, or change it by single commands instead of transactions",
+            next=_contention_advice(key, episode),
         )
+
+
+def _contention_advice(key: bytes, episode: Episode) -> str:
+    """Only clients that send transactions can do without them."""
+    samples = episode.samples
+    aborted = any(each.aborts for s in samples for each in s.hot_keys if each.key == key)
+    commands = added(client.commands for sample in samples for client in sample.clients)
+    if aborted or commands["exec"]:
+        return "split the key, or change it by single commands instead of transactions"
+    return "split the key, or send all requests for it to one node"
 
 
 def _is_felt(sample: NodeSample, key: KeyFigures) -> bool:
     if key.aborts >= CONFLICTS_PER_S * sample.seconds:
         return True
+    if is_starved(sample):  # Every request is slow, whatever its key.
+        return False
     limit_ms = max(FELT_MS, FELT_FACTOR * (latency_ms([sample], 50) or 0))
     if requests := key.reads + key.writes:
         return key.took_ms >= min(limit_ms, ALWAYS_FELT_MS) * requests

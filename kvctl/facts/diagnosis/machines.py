@@ -255,6 +255,7 @@ def _stall(timeline: Timeline, episode: Episode, *, starved: bool) -> Incident:
             Evidence(text, "time not running", "%", stalls),
             Evidence(f"CPU use was {percent(used)} of a core", "CPU", "%", cpu),
         ),
+        kind="starved" if starved else "paused",
         next=advice,
     )
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterable, Mapping
 
 from kvctl.facts.health import span
-from kvctl.output import show
+from kvctl.output import natural_key, show
 from kvnode.protocol.activity import ClientLabel
 
 DAY_MS = 86_400_000
@@ -34,7 +34,7 @@ def percent(share: float) -> str:
 
 def listed(names: Iterable[str]) -> str:
     """`n1`, `n1 and n2`, or `n1, n2 and n3`."""
-    *first, last = map(show, names)
+    *first, last = map(show, sorted(names, key=natural_key))
     return f"{', '.join(first)} and {last}" if first else last
 
 

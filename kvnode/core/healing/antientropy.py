@@ -464,7 +464,9 @@ class AntiEntropy:
 
     def _record(self, exchange: Exchange, problem: str) -> None:
         local = self._local
-        local.events.add_trace(exchange.trace(local.me, local.now, local.wall, problem))
+        root = span_of(exchange.partition, local.routes.ring.q)
+        keys = local.store.tree.keys_in(root) if exchange.tracer.branches else 0
+        local.events.add_trace(exchange.trace(local.me, local.now, local.wall, problem, keys))
 
     # ---- both sides have finished ----------------------------------------------------------
 

@@ -80,7 +80,9 @@ class Exchange(Struct, gc=False):
     bytes_sent: int = 0
     tracer: Tracer = field(default_factory=Tracer)
 
-    def trace(self, me: NodeId, now: Millis, wall: WallMillis, problem: str) -> ExchangeTrace:
+    def trace(
+        self, me: NodeId, now: Millis, wall: WallMillis, problem: str, keys: int
+    ) -> ExchangeTrace:
         """Its record, once it is over. `problem` says why it was given up."""
         return ExchangeTrace(
             node=me,
@@ -96,6 +98,7 @@ class Exchange(Struct, gc=False):
             keys_repaired=self.keys_repaired,
             bytes_sent=self.bytes_sent,
             problem=problem[: config.TEXT_CHARS_MAX],
+            keys_estimated=keys,
         )
 
     def view(self) -> ExchangeView:

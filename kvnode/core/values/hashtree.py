@@ -19,6 +19,7 @@ would say no more: what a key adds depends on the key already. See Dynamo §4.7;
 
 from __future__ import annotations
 
+import math
 import struct
 import sys
 import zlib
@@ -274,6 +275,19 @@ class HashTree:
     def holds(self, span: Span) -> bool:
         """Whether a span holds anything."""
         return self.hash(span) != NOTHING
+
+    def keys_in(self, span: Span) -> int:
+        """Estimate the keys of whole slots from their empty leaves (linear counting).
+
+        The result is too low if keys share a hash tag, or if hardly a leaf is empty.
+        """
+        slots = range(span.start >> 6, span.start + span.size >> 6)
+        pages = [self._pages[slot] for slot in slots if slot in self._pages]
+        sample = pages[:: 1 + len(pages) // SAMPLE_STEP]
+        if not sample:
+            return 0
+        used = sum(SLOT_LEAVES - page[::2].count(0) for page in sample) * len(pages) / len(sample)
+        return round(span.size * math.log(span.size / max(1, span.size - used)))
 
     def held_in(self, span: Span) -> list[int]:
         """The leaves of a span that hold anything."""

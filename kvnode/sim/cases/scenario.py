@@ -52,8 +52,8 @@ from kvnode.sim.world.clock import derive
 
 Read = TypeVar("Read")
 _FAULT = re.compile(r"\s*\[\[\s*fault\s*\]\]")
-_TIME = re.compile(r"(\d{1,9})(ms|s|m)")
-_UNITS = {"ms": 1, "s": 1_000, "m": 60_000}
+_TIME = re.compile(r"(?=.)(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9})s)?(?:(\d{1,9})ms)?")
+_UNITS = (3_600_000, 60_000, 1_000, 1)
 _WORDS = ("kind", "mode", "via", "node", "peer", "from", "to")
 AMOUNTS = ("delay", *SHARES, "slow-disk", "skew")
 NODES_MAX, SECONDS_MAX, OPS_MAX, FAULTS_MAX = 64, 86_400, 5_000_000, 100_000
@@ -469,7 +469,7 @@ def _time(text: str) -> int:
     match = _TIME.fullmatch(text)
     if match is None:
         raise ScenarioWrong(f"{text!r} is no time: write 250ms, 30s or 5m")
-    return int(match[1]) * _UNITS[match[2]]
+    return sum(int(count) * ms for count, ms in zip(match.groups("0"), _UNITS, strict=True))
 
 
 def _span(text: str) -> tuple[int, int]:

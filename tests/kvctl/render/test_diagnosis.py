@@ -7,6 +7,8 @@ from msgspec.structs import replace
 
 from kvctl.client.admin.history import ClusterHistory, NodeHistory
 from kvctl.facts.diagnosis.causes import RULES, Diagnosis, most_important_first, notes, unseen
+from kvctl.facts.diagnosis.injected import Injection, ended_injections, labelled
+from kvctl.facts.diagnosis.shared import mark_shared, without_repeats
 from kvctl.facts.diagnosis.summaries import suspects, with_details
 from kvctl.facts.rules import FAIL, OK, WARN, Finding
 from kvctl.render.cluster import check_view
@@ -512,3 +514,57 @@ def test_errors_are_told_with_the_destructive_command_before_them(second, outcom
     measured.nodes["n1"] = replace(measured.nodes["n1"], events=(event,))
     (finding,) = notes(measured)
     assert (text in finding.evidence[-1].text) == is_quoted
+
+
+FAULT = Injection(id="x1", kind="slow-disk", node="n3", since_ms=BEGIN_MS + 120_000)
+SLOW_LINK = {"links": links("n3", 80)[:1]}
+KILL = {"kind": "kill", "since_ms": END_MS - 80_000, "until_ms": END_MS - 71_000}
+
+
+@pytest.mark.parametrize(
+    ("figures", "fault", "is_injected"),
+    [
+        (SLOW_DISK, {}, True),
+        (SLOW_DISK, {"kind": "delay"}, False),
+        (SLOW_DISK, {"node": "n2"}, False),
+        (SLOW_DISK, {"since_ms": BEGIN_MS + 200_000}, False),
+        (SLOW_DISK, {"until_ms": BEGIN_MS + 200_000}, False),
+        (SLOW_DISK | {"victims": ("n2", "n3")}, {}, False),
+        (SLOW_LINK, {"kind": "delay", "peers": ("n1",)}, True),
+        (SLOW_LINK, {"kind": "delay", "peers": ("n2",)}, False),
+        (SLOW_LINK, {"kind": "drop"}, False),
+        (PAUSED, {"kind": "pause"}, True),
+        (STARVED, {"kind": "pause"}, False),
+        ({"starts": restarts("killed")}, KILL, True),
+        ({"starts": restarts("killed", "killed", "killed")}, KILL, False),
+    ],
+)
+def test_a_finding_is_injected_only_if_kind_nodes_and_time_fit(figures, fault, is_injected):
+    measured = history(**figures)
+    (finding,) = notes(measured)
+    result = labelled(finding, [replace(FAULT, **fault)], measured)
+    assert (result.injected == ("x1",)) == ("fault heal" in result.next) == is_injected
+
+
+def test_a_fault_that_is_over_is_known_from_the_events():
+    measured = history()
+    texts = {FAULT.since_ms: "is in force for 30 s", END_MS: "is over"}
+    events = [Event(1, at, "n3", "fault", f"x1 slow-disk {text}") for at, text in texts.items()]
+    measured.nodes["n3"] = replace(measured.nodes["n3"], events=tuple(events))
+    assert ended_injections(measured) == [replace(FAULT, until_ms=END_MS)]
+
+
+def test_a_shared_disk_is_one_finding_for_people_and_several_for_programs():
+    found = notes(history(victims=NODES, disk_free_bytes=lambda s: 100 * GB - s * 10**7))
+    marked = mark_shared(found, {"n1": "a", "n2": "a", "n3": "b"})
+    assert [finding.subjects for finding in without_repeats(marked)] == [("n1",), ("n3",)]
+    view = diagnosis_view(marked, Diagnosis(BEGIN_MS, END_MS, marked, []))
+    assert view.text.count("[NOTE]") == 2 and "for n2, on the same disk" in view.text
+    assert [finding["same_as"] for finding in view.data["findings"]] == [None, "n1", None]
+
+
+def test_contention_advice_fits_the_commands_and_yields_to_a_cpu_shortage():
+    assert "transactions" not in notes(history(**CONTENDED))[0].next
+    assert "transactions" in notes(history(**CONTENDED, **with_cron({"exec": 9})))[0].next
+    starved = notes(history(victims=NODES, **CONTENDED, **STARVED))
+    assert [finding.rule for finding in starved] == ["cpu shortage"]

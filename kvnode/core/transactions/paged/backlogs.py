@@ -64,4 +64,4 @@ class StreamBacklogs:
         match (yield from self._reads.read(batch, [key])):
             case (bytes(packed),):
                 if groups := groups_in(packed):
-                    self._backlogs[key] = max(group.lag + group.pending for group in groups)
+                    self._backlogs[key] = max(group.unfinished for group in groups)

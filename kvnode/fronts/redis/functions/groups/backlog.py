@@ -34,4 +34,11 @@ def read_queue(content: Content, args: Args, now: int) -> Outcome:
 def _backlog(stream: Paged, group: ConsumerGroup) -> GroupBacklog:
     view = GroupView(stream, group.name)
     lag = len(new_ranks(stream, group))
-    return GroupBacklog(group.name, view.consumer_count(), lag, len(view.pending_ranks()))
+    return GroupBacklog(
+        name=group.name,
+        consumers=view.consumer_count(),
+        lag=lag,
+        pending=len(view.pending_ranks()),
+        last_id=group.last_id,
+        position=stream.entries_added - lag,
+    )

@@ -1,0 +1,163 @@
+"""Labels the findings that an injected fault explains. The rules themselves never see faults.
+
+Promises: a finding is labelled only if faults of a fitting kind were in force on its nodes from its
+beginning to its end. Never: drops a finding.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from kvctl.client.admin.history import ClusterHistory
+from kvctl.facts.diagnosis.timeline import EPISODE_GAP_MS
+from kvctl.facts.evidence import Evidence
+from kvctl.facts.rules import Finding
+from kvctl.output import show, suggest
+from kvnode.protocol import faults as kinds
+
+SLACK_MS = 6_000
+"""Nodes notice a fault, and its end, so much later."""
+START_MS = 20_000
+"""A node may take so long to start after its fault was healed."""
+ENDS_PROCESS = ("kill", "wipe", "stop", kinds.FULL_DISK, kinds.FAIL_FSYNC)
+CAUSES = {
+    ("restart loop", ""): ENDS_PROCESS,
+    ("crash", ""): ENDS_PROCESS,
+    ("member down", ""): (*ENDS_PROCESS, "pause"),
+    ("stalled process", "paused"): ("pause",),
+    ("bad link", "loss"): (kinds.DROP, kinds.CORRUPT),
+    ("bad link", "delay"): (kinds.DELAY, kinds.REORDER),
+    ("network partition", ""): (kinds.PARTITION,),
+    ("slow disk", ""): (kinds.SLOW_DISK,),
+    ("full disk", ""): (kinds.NEARLY_FULL_DISK,),
+    ("failed check", "clock skew"): (kinds.SKEW,),
+}
+"""A rule and the variant of its finding -> the kinds of faults that cause it."""
+ONE_NODE_SUFFICES = ("bad link", "failed check")
+"""These findings also name the peers of the node that has the fault."""
+_EVENT = re.compile(r"(\S+) (\S+) is (?:(in force) for \S+ s|healed|over)")
+
+
+class Injection(Struct, frozen=True, kw_only=True):
+    """The time in which one node had a fault."""
+
+    id: str
+    kind: str
+    node: str
+    since_ms: int
+    until_ms: int | None = None
+    """None while it is in force."""
+    peers: tuple[str, ...] = ()
+    """The other ends of a faulty link. Empty for all, or if they are not known."""
+
+
+def ended_injections(history: ClusterHistory) -> list[Injection]:
+    """The faults inside nodes that have ended, from the nodes' events. A restart ends all."""
+    found = []
+    for node, kept in history.nodes.items():
+        begun: dict[tuple[str, str], int] = {}
+        ended: dict[tuple[str, str], int] = {}
+        for event in kept.events:
+            if event.kind == "fault" and (match := _EVENT.fullmatch(event.text)):
+                times = begun if match[3] else ended
+                times.setdefault((match[1], match[2]), event.wall_ms)
+        for fault_id, kind in begun | ended:
+            since_ms = begun.get((fault_id, kind), 0)  # 0: before this history
+            restart_ms = next((s.wall_ms for s in kept.starts if s.wall_ms > since_ms), None)
+            if until_ms := ended.get((fault_id, kind), restart_ms):
+                found.append(
+                    Injection(
+                        id=fault_id, kind=kind, node=node, since_ms=since_ms, until_ms=until_ms
+                    )
+                )
+    return found
+
+
+def labelled(finding: Finding, injections: Sequence[Injection], history: ClusterHistory) -> Finding:
+    """The finding, with its label and with advice to heal if these faults explain it."""
+    causes = CAUSES.get((finding.rule, finding.variant), ())
+    by_node = []
+    for node in finding.subjects:
+        own = [f for f in injections if f.kind in causes and show(f.node) == node]
+        if finding.rule == "bad link":
+            own = [fault for fault in own if _strikes_link(fault, finding.subjects)]
+        explain = _behind_starts if causes is ENDS_PROCESS else _spanning
+        by_node.append(explain(finding, own, history))
+    if not all(by_node) and finding.rule not in ONE_NODE_SUFFICES:
+        return finding
+    return with_label(finding, [fault for faults in by_node for fault in faults])
+
+
+def with_label(finding: Finding, faults: Sequence[Injection]) -> Finding:
+    """The finding as the result of these faults. Without any it is unchanged."""
+    if not faults:
+        return finding
+    names = {fault.id: show(f"{fault.id} (fault {fault.kind})") for fault in faults}
+    active = dict.fromkeys(fault.id for fault in faults if fault.until_ms is None)
+    advice = "nothing: the injected fault is over. kvctl fault heal --all ends any others"
+    if len(active) == 1:
+        advice = suggest("kvctl fault heal {}", *active)
+    elif active:
+        advice = "kvctl fault heal --all"
+    return replace(
+        finding,
+        injected=tuple(names),
+        evidence=(*finding.evidence, Evidence(f"it was injected: {', '.join(names.values())}")),
+        next=advice,
+    )
+
+
+def _strikes_link(fault: Injection, ends: Sequence[str]) -> bool:
+    """A finding with one end is about several links of that node."""
+    if not fault.peers:
+        return True
+    return len(fault.peers) > 1 if len(ends) == 1 else any(show(p) in ends for p in fault.peers)
+
+
+def _behind_starts(
+    finding: Finding, faults: Sequence[Injection], history: ClusterHistory
+) -> list[Injection]:
+    """The fault before each start of a node in a finding. Empty if one start has none."""
+    if not faults or faults[0].node not in history.nodes:
+        return []
+    unused = sorted(faults, key=lambda fault: fault.since_ms)
+    found = []
+    for start in history.nodes[faults[0].node].starts:
+        if not (finding.began_ms or 0) <= start.wall_ms <= (finding.ended_ms or start.wall_ms):
+            continue
+        before = [
+            fault
+            for fault in unused
+            if max(fault.since_ms, start.wall_ms - START_MS) <= (fault.until_ms or 0)
+            and fault.since_ms <= start.wall_ms
+        ]
+        if not before:
+            return []
+        found += before
+        unused = [fault for fault in unused if fault not in before]
+    return found
+
+
+def _spanning(
+    finding: Finding, faults: Iterable[Injection], history: ClusterHistory
+) -> list[Injection]:
+    """The faults that fill the time of a finding, with the breaks that one incident may have."""
+    now_ms = max(node.wall_ms for node in history.nodes.values())
+    slack_ms = SLACK_MS + 1_000 * max(node.step_s for node in history.nodes.values())
+    began_ms = finding.began_ms or 0
+    ended_ms = finding.ended_ms or now_ms
+    found: list[Injection] = []
+    covered_ms = began_ms
+    for fault in sorted(faults, key=lambda fault: fault.since_ms):
+        until_ms = fault.until_ms or now_ms
+        if until_ms < began_ms or fault.since_ms > ended_ms:
+            continue
+        if fault.since_ms > covered_ms + slack_ms + (EPISODE_GAP_MS if found else 0):
+            return []
+        found.append(fault)
+        covered_ms = max(covered_ms, until_ms)
+    return found if ended_ms <= covered_ms + slack_ms else []
