@@ -1,13 +1,13 @@
 # `make help` lists the main targets. `make demo` and `make test` need only python3 (3.11+) and make.
 PYTHON ?= python3
 BIN := .venv/bin
-
+CHECK_PYTHON := $(PYTHON) -c 'import sys; sys.exit("Python 3.11 or newer is needed" if sys.version_info < (3, 11) else 0)'
 
 setup: .venv/.done  ## make .venv, with all that the project needs
 
 # An editable install is an import hook, which type checkers do not run. They read the .pth file.
 .venv/.done: pyproject.toml
-	$(PYTHON) -c 'import sys; sys.exit("Python 3.11 or newer is needed" if sys.version_info < (3, 11) else 0)'
+	@$(CHECK_PYTHON)
 	@echo 'Setting up .venv with all that the project needs. This takes a minute or two.'
 	$(PYTHON) -m venv .venv
 	$(BIN)/pip install -q --disable-pip-version-check -e '.[dev]'
@@ -15,6 +15,14 @@ setup: .venv/.done  ## make .venv, with all that the project needs
 	$(BIN)/python -m compileall -q kvctl kvnode
 	@touch .venv/.done
 	@echo 'Done. Next: . .venv/bin/activate && kvctl up'
+
+# Only what running needs. `make setup` adds the rest to the same .venv.
+.venv/.runs: pyproject.toml
+	@$(CHECK_PYTHON)
+	@echo 'Installing kvctl into .venv. To use it afterwards: . .venv/bin/activate'
+	@$(PYTHON) -m venv .venv
+	@$(BIN)/pip install -q --disable-pip-version-check --no-compile -e .
+	@touch $@
 
 # Without bytecode each process that a test starts would compile what was edited since `make setup`.
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --dist loadfile --no-loadscope-reorder
@@ -132,8 +140,8 @@ bench-celery: setup .venv/workloads/done
 test-docs: setup  ## run the manual's examples on real nodes
 	$(PYTEST) --dist load -n 2 tests/manual/test_examples.py::test_the_examples_work
 
-demo: setup  ## show a cluster that is broken and heals
-	$(BIN)/kvctl demo tour
+demo: $(or $(wildcard .venv/.done),.venv/.runs)  ## play a short film of a cluster that is broken and heals
+	@PYTHONDONTWRITEBYTECODE= $(BIN)/kvctl demo film
 
 # `python -m bench --list` describes the benchmarks. FOR holds the arguments of one.
 BENCH := $(BIN)/python -m bench

@@ -20,6 +20,7 @@ from . import (
     partition,
     quorum,
     redis,
+    refill,
     register,
     replace,
     scale,
@@ -42,6 +43,7 @@ STORIES: dict[str, ModuleType] = {
     "dynamodb": dynamodb,
     "hints": hints,
     "merkle": merkle,
+    "refill": refill,
     "bitrot": bitrot,
     "crash": crash,
     "grow": grow,
@@ -109,7 +111,7 @@ def run(names: list[str], *, step: bool = False) -> int:
     only if every claim held.
     """
     with Stage(
-        disk_lost=not {"merkle", "replace", "unattended"}.isdisjoint(names), step=step
+        disk_lost=not {"refill", "replace", "unattended"}.isdisjoint(names), step=step
     ) as stage:
         for name in names:
             STORIES[name].tell(stage)
@@ -118,7 +120,7 @@ def run(names: list[str], *, step: bool = False) -> int:
         stage.title("What was proved")
         for claim in stage.claims:
             stage.say(f"  {'ok  ' if claim.holds else 'FAIL'}  {claim.text}")
-        stage.say(f"\n{len(stage.claims) - len(failed)} of {len(stage.claims)} claims held.")
+        stage.say(f"\n{stage.score}")
         stage.say(
             "\nTo see it happen: kvctl demo --dashboard plays this while the console shows it."
         )

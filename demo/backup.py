@@ -56,7 +56,8 @@ def back_up_under_load(stage: Stage, path: str) -> tuple[dict[bytes, bytes], set
     transfers = sum((each.result() for each in tellers), Counter())
     stage.say(f"{len(writer.acknowledged)} orders and {transfers['done']} transfers were done.")
     stage.claim(
-        "the backup was taken while they went on", not created.exit and transfers["done"] > 0
+        "the backup was taken while they went on",
+        not created.exit and transfers["done"] > 0 and len(writer.acknowledged) > len(before),
     )
     stage.claim("the file is whole", stage.kvctl("backup", "verify", path).exit == 0)
     return before, writer.acknowledged.keys() - before.keys()

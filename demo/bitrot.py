@@ -6,7 +6,7 @@ from kvctl import KvError
 
 from .stage import Stage
 
-TITLE = "Bit rot: a damaged disk costs only its rows, and heals by itself"
+TITLE = "Bit rot: a damaged disk is found by a scrub, and repaired from the other replicas"
 KEYS = 2_000
 STEPS = (
     ("n1", "value", "One bit of a value flips. The row fails its checksum, and is fetched again."),

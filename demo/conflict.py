@@ -18,9 +18,8 @@ def tell(stage: Stage) -> None:
     context = stage.kvctl("get", "cart:2", "-o", "json", show=False).json["context"]
     stage.say(
         "Alice and Bob both read the cart. Each got the value, and a context that says what they "
-        "saw:"
+        "saw."
     )
-    stage.say(f"  {context}")
 
     stage.say(
         "\nAlice adds eggs, Bob adds bread. Each hands back the context of what they had read."

@@ -45,14 +45,16 @@ def tell(stage: Stage) -> None:
     stage.claim("the copies of every partition are equal", settled.exit == 0)
 
 
-def filled(stage: Stage, prefix: bytes) -> dict[bytes, bytes]:
+def filled(stage: Stage, prefix: bytes, count: int = KEYS) -> dict[bytes, bytes]:
     """Keys that are there before anything moves."""
-    pairs = {b"%s:%06d" % (prefix, i): VALUE for i in range(KEYS)}
+    pairs = {b"%s:%06d" % (prefix, i): VALUE for i in range(count)}
     with stage.client() as client:
         failed = [
-            k for k, outcome in client.put_many(pairs).items() if isinstance(outcome, KvError)
+            k
+            for k, outcome in client.put_many(pairs, timeout=10).items()
+            if isinstance(outcome, KvError)
         ]
-    stage.claim(f"{KEYS} keys are there to begin with", not failed)
+    stage.claim(f"{count} keys are there to begin with", not failed)
     return pairs
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 import time
 
 from kvctl import Client
+from kvctl.facts.health import reports_of
 from kvnode.protocol.ring import partition_of
 
 from .crash import Writer, writing
@@ -63,11 +64,14 @@ def tell(stage: Stage) -> None:
     stage.kvctl("explain", next(iter(theirs)).decode())
 
     stage.say("\nn3 comes back. Nobody does anything; the holders notice, and deliver.")
+    earlier = delivered(client)
     stage.kvctl("fault", "restart", "n3")
     drained = stage.kvctl("wait", "hints-drained", "--timeout", "60s")
     stage.claim(
         "every hint was delivered and forgotten",
-        drained.exit == 0 and node(stage, "n3")["hints_for_it"] == 0,
+        drained.exit == 0
+        and delivered(client) - earlier >= len(theirs)
+        and node(stage, "n3")["hints_for_it"] == 0,
     )
 
     stage.say(
@@ -80,6 +84,11 @@ def tell(stage: Stage) -> None:
     client.close()
     stage.kvctl("fault", "heal", "--all", show=False)
     stage.wait("all nodes up", stage.all_up)
+
+
+def delivered(client: Client) -> int:
+    """How many hints the running nodes have delivered."""
+    return sum(r.counters.get("hints_delivered", 0) for r in reports_of(client.admin.status()))
 
 
 def node(stage: Stage, name: str) -> dict[str, int]:

@@ -1,83 +1,106 @@
-"""Merkle: a node loses its disk. Hash trees find what is missing, and only that is sent."""
+"""Merkle: a replica misses a few writes. Two Merkle trees find them by comparing few hashes."""
 
 from __future__ import annotations
 
-from kvctl import KvError
+from typing import Any
+
+from kvctl import Client
+from kvctl.render.repair import NO_EVENTS
+from kvnode.protocol.requests import EventList, Events, ExchangeTrace
+from kvnode.protocol.ring import partition_of
 
 from .stage import Stage
 
-TITLE = "Merkle: a wiped disk is made whole by comparing hash trees"
-KEYS = 2_000
+TITLE = "Merkle: two trees find three lost writes among a thousand keys"
+NODE = "n2"
+FOUND_WITHIN_S = 90.0
 
 
 def tell(stage: Stage) -> None:
-    """Fill, wipe, repair, and repair again for nothing."""
+    """Lose writes, see the roots differ, and draw the trees that find the keys."""
     stage.title(TITLE)
-    pairs = {b"photo:%05d" % i: b"pixels of %d" % i for i in range(KEYS)}
-    with stage.client() as client:
-        for _ in range(3):
-            failed = [
-                key
-                for key, outcome in client.put_many(pairs, w="all").items()
-                if isinstance(outcome, KvError)
-            ]
-            if not failed:
-                break
-            pairs = {key: pairs[key] for key in failed}
-    stage.claim(f"{KEYS} keys are written to all their owners", not failed)
-    stage.wait(
-        "no hints",
-        lambda: stage.kvctl("wait", "hints-drained", "--timeout", "60s", show=False).exit == 0,
-    )
-    with stage.witness.rest():
-        wipe(stage)
+    with stage.witness.rest(), stage.client() as client:
+        stage.kvctl("wait", "converged", "--timeout", "60s", show=False)
+        stage.say(
+            "Repair would find lost writes within seconds. It is paused, so that you can look."
+        )
+        stage.kvctl("repair", "pause", show=False)
+        loss = lose_writes(stage, NODE)
+        explain = "explain", "--partition", str(loss["partition"])
+        stage.claim(
+            f"{NODE} lacks {len(loss['lost'])} keys, and no node keeps a hint for them",
+            not any(holds(client, NODE, key) or has_hint(client, key) for key in loss["lost"]),
+        )
+        stage.say(
+            "\nEach replica of a partition has a Merkle tree. Its root is a hash of all keys:"
+        )
+        before = stage.kvctl(*explain, "-o", "json", show=False).json
+        for owner in before["owners"]:
+            stage.say(f"  {owner['node']}  {str(owner['root'])[:8]}")
+        stage.claim("the roots differ", before["alike"] is False)
+
+        stage.say("\nRepair goes on. Two replicas follow only the branches whose hashes differ:")
+        stage.kvctl("repair", "resume", show=False)
+        trace = repairing_exchange(stage, client, loss)
+        stage.kvctl(*explain)
+        claim_repair(stage, client, loss, trace)
+        after = stage.kvctl(*explain, "-o", "json", show=False).json
+        stage.claim("the roots are equal again", after["alike"] is True)
 
 
-def wipe(stage: Stage) -> None:
-    """Lose n2's disk, and watch the trees find what is missing."""
-    # What n2 missed so far, of writes with W of the three, comes to it first: it is counted.
-    stage.kvctl("wait", "converged", "--timeout", "60s", show=False)
-    before = keys(stage, "n2")
-
-    stage.say(f"\nn2 owns {before} keys. Its process is killed, and its data directory deleted.")
-    stage.kvctl("fault", "wipe", "n2", "--yes")
-    stage.kvctl("fault", "restart", "n2")
-    stage.wait("n2", stage.all_up)
+def lose_writes(stage: Stage, node: str) -> Any:
+    """Make a node miss some writes. Returns the JSON of the command."""
+    loss = stage.must("fault", "lose-writes", node)
     stage.say(
-        "It comes back under its old name with an empty disk, and begins to compare with the other "
-        "owners:"
+        f"  {node} missed {len(loss['lost'])} of {loss['written']:,} new keys "
+        f"in partition {loss['partition']}"
     )
-    stage.say(
-        "each partition has a hash tree on each of them, and where two roots differ they go down "
-        "to what does."
-    )
-    first = stage.kvctl("repair", "run", "--timeout", "60s")
-    stage.claim("the repair ran through, and no exchange failed", first.exit == 0)
-    stage.kvctl("repair", "status")
+    return loss
+
+
+def holds(client: Client, node: str, key: str | bytes) -> bool:
+    """Whether a node's own replica has a key. Unlike a read, this repairs nothing."""
+    return any(r.node == node and r.state == "present" for r in client.admin.explain(key).replicas)
+
+
+def has_hint(client: Client, key: str) -> bool:
+    """Whether any node keeps a hint of a key."""
+    copies = client.admin.explain(key)
+    return any(state.hints for state in (*copies.replicas, *copies.hints))
+
+
+def repairing_exchange(stage: Stage, client: Client, loss: Any) -> ExchangeTrace:
+    """Wait for the exchange that sends the lost keys. Ends the story if there is none."""
+    found: list[ExchangeTrace] = []
+
+    def has_ended() -> bool:
+        replies = client.admin.ask_each(
+            lambda rid, _: Events(rid, NO_EVENTS, traces_of=loss["partition"])
+        )
+        traces = [t for r in replies.values() if isinstance(r, EventList) for t in r.traces]
+        for trace in traces:
+            sent = {traced.key for traced in trace.keys}
+            if any(key.encode().startswith(tuple(sent)) for key in loss["lost"]):
+                found.append(trace)
+        return bool(found)
+
+    if not stage.wait("an exchange", has_ended, FOUND_WITHIN_S):
+        raise SystemExit("no exchange of Merkle trees has sent the lost keys")
+    return max(found, key=lambda trace: trace.keys_repaired)
+
+
+def claim_repair(stage: Stage, client: Client, loss: Any, trace: ExchangeTrace) -> int:
+    """Check what the exchange has found, and its cost. Returns the keys of the partition."""
+    node, lost = loss["node"], loss["lost"]
     stage.claim(
-        f"n2 holds its {before} keys again",
-        stage.wait("n2's keys", lambda: keys(stage, "n2") == before),
+        f"the trees of {trace.node} and {trace.peer} found the {len(lost)} keys, and {node} has them",
+        trace.keys_repaired == len(lost) and all(holds(client, node, key) for key in lost),
     )
-
-    stage.say(
-        "\nOnce more. Now every pair of owners has equal roots, and nothing below a root is looked "
-        "at."
-    )
-    second = stage.kvctl("repair", "run", "--timeout", "60s", "-o", "json", show=False).json
-    stage.say(
-        f"  {second['exchanges']} exchanges: {second['nodes_compared']} nodes of trees compared, "
-        f"{second['keys_compared']} keys compared, {second['keys_repaired']} repaired, "
-        f"{second['bytes_sent']} bytes sent"
-    )
+    q = client.admin.ring().q
+    keys = sum(partition_of(item.key, q) == trace.partition for item in client.scan(timeout=10))
     stage.claim(
-        "the second run compares roots only",
-        second["keys_compared"] == 0 == second["keys_repaired"],
+        f"the partition has {keys:,} keys; the exchange compared {trace.nodes_compared} hashes, "
+        "under a fifth as many",
+        0 < 5 * trace.nodes_compared < keys,
     )
-    settled = stage.kvctl("wait", "converged", "--timeout", "60s")
-    stage.claim("all owners of every partition have equal roots", settled.exit == 0)
-
-
-def keys(stage: Stage, name: str) -> int:
-    """How many keys a node holds as an owner; -1 while it does not say."""
-    held: int | None = next(n["keys"] for n in stage.status()["nodes"] if n["id"] == name)
-    return -1 if held is None else held
+    return keys

@@ -1,4 +1,4 @@
-"""Partition: one split, two answers. AP writes on both sides, CP decides each key on one."""
+"""Network partition: one split, two answers. AP writes on both sides, CP decides each key on one."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from kvnode.protocol.ring import partition_of
 
 from .stage import Stage
 
-TITLE = "Partition: available on both sides, or consistent on one"
+TITLE = "Network partition: available on both sides, or consistent on one"
 MINOR, MAJOR = ("n1", "n2"), ("n3", "n4", "n5")
 KEYS = 40
 MODES = {"eventual": "AP: eventual", "strong": "CP: strong"}
@@ -38,15 +38,15 @@ def tell(stage: Stage) -> None:
     stage.kvctl("fault", "partition", ",".join(MINOR), ",".join(MAJOR), "--dry-run")
     cut = stage.kvctl("fault", "partition", ",".join(MINOR), ",".join(MAJOR), "--for", "60s")
     stage.claim("every node has acknowledged the cut", cut.exit == 0)
-    with stage.client() as client:
+    with stage.client() as client, stage.client() as other:
         stage.claim(
             "each side holds the other to be down",
             stage.wait("the split seen", lambda: split(client)),
         )
         told = {
-            (mode, side): writes(client, mode, side, nodes)
+            (mode, side): writes(writer, mode, side, nodes)
             for mode in MODES
-            for side, nodes in (("n1 n2", MINOR), ("n3 n4 n5", MAJOR))
+            for writer, side, nodes in ((client, "n1 n2", MINOR), (other, "n3 n4 n5", MAJOR))
         }
         stage.say(
             f"\nClients of each side put {KEYS} keys, once in mode eventual and once in mode "
@@ -87,7 +87,11 @@ def tell(stage: Stage) -> None:
         stage.kvctl("get", "strong:0", "--mode", "strong")
         stage.claim(
             "CP: every key has one value, of the side that could decide",
-            all(len(v) == 1 for v in decided),
+            decided
+            == [
+                [b"n1 n2" if majority_in(client, key, MINOR) else b"n3 n4 n5"]
+                for key in keys("strong")
+            ],
         )
 
 
@@ -103,13 +107,7 @@ def writes(client: Client, mode: str, side: str, nodes: tuple[str, ...]) -> Side
     for i, key in enumerate(keys(mode)):
         began = time.monotonic()
         try:
-            client.put(
-                key,
-                side.encode(),
-                mode=mode,
-                via=nodes[i % len(nodes)],
-                siblings=mode == "eventual",
-            )
+            client.put(key, side.encode(), mode=mode, via=nodes[i % len(nodes)])
             acked += 1
         except KvError as error:
             unknown += error.applied == "maybe"

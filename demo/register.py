@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import time
 from concurrent.futures import ThreadPoolExecutor
+from threading import Event
 
 from kvctl import Client, Conflict, KvError
 from kvnode.sim.judge.linear import ANY, FOREVER, RegisterOp, linearizable
@@ -17,8 +18,6 @@ KEY = "counter"
 CLIENTS, RAISES = 4, 30
 PATIENCE_S = 20.0
 AGAIN_S = 0.02
-AWAY_S = 2.0
-"""How long the node is dead while the clients count."""
 
 
 def tell(stage: Stage) -> None:
@@ -50,19 +49,23 @@ def tell(stage: Stage) -> None:
 
         victim = stage.owners(KEY)[0]
         stage.say(
-            f"\n{CLIENTS} clients raise it {RAISES} times each; {victim}, its first owner, is "
-            f"killed meanwhile:"
+            f"\n{CLIENTS} clients keep raising it; {victim}, its first owner, is killed meanwhile:"
         )
         began = time.monotonic_ns()
+        counters = [Counting(stage.client(), number) for number in range(1, CLIENTS + 1)]
+        killed = Event()
         with ThreadPoolExecutor(CLIENTS) as pool:
-            running = [
-                pool.submit(Counting(stage.client(), number).run)
-                for number in range(1, CLIENTS + 1)
-            ]
-            stage.kvctl("fault", "kill", victim, "--yes")
-            time.sleep(AWAY_S)
-            stage.kvctl("fault", "restart", victim)
+            running = [pool.submit(counter.run, killed) for counter in counters]
+            try:
+                stage.kvctl("fault", "kill", victim, "--yes")
+            finally:
+                killed.set()
             history = [op for one in running for op in one.result()]
+        stage.claim(
+            f"each client raised it {RAISES} times while {victim} was dead",
+            all(counter.raised_after_kill == RAISES for counter in counters),
+        )
+        stage.kvctl("fault", "restart", victim)
         stage.claim("it is back", stage.wait("all nodes up", stage.all_up))
         stage.kvctl("get", KEY, "--mode", "strong")
         judge(stage, history, began, client)
@@ -83,10 +86,6 @@ def judge(stage: Stage, history: list[RegisterOp], began: int, client: Client) -
     stage.say(
         f"{acked} raises acknowledged, {refused} came too late, {unknown} unknown; it says "
         f"{reached}"
-    )
-    stage.claim(
-        f"all {CLIENTS * RAISES} raises were acknowledged, while a node was down",
-        acked == CLIENTS * RAISES,
     )
     stage.claim(
         "the counter is what was acknowledged, give or take the unknown: nothing lost, nothing "
@@ -117,16 +116,20 @@ class Counting:
         self._client = client
         self._number = number
         self._tries = 0
+        self.raised_after_kill = 0
         self.ops: list[RegisterOp] = []
 
-    def run(self) -> list[RegisterOp]:
-        """Raise it so often, or as often as patience allows."""
+    def run(self, killed: Event) -> list[RegisterOp]:
+        """Raise it until the kill, and then `RAISES` times or as often as patience allows."""
         deadline = time.monotonic() + PATIENCE_S
-        raised = 0
         with self._client:
-            while raised < RAISES and time.monotonic() < deadline:
+            while self.raised_after_kill < RAISES and time.monotonic() < deadline:
+                is_after_kill = killed.wait(AGAIN_S)
                 try:
-                    raised += self._raise()
+                    if self._raise() and is_after_kill:
+                        self.raised_after_kill += 1
+                    elif not is_after_kill:
+                        deadline = time.monotonic() + PATIENCE_S
                 except KvError:
                     time.sleep(AGAIN_S)
         return self.ops

@@ -24,12 +24,11 @@ def tell(stage: Stage) -> None:
     with stage.client() as client, stage.client() as others:
         writer = Writer(client, b"entry", PAUSE_S)
         with writing(writer):
-            new = replace(stage, dead)
+            new = replace(stage, dead, writer)
         stage.say(
             f"\nMeanwhile {len(writer.acknowledged)} puts were acknowledged; {writer.failed} "
             f"failed."
         )
-        stage.claim("writes went on all the while", len(writer.acknowledged) > 0)
         stage.claim_there("all acknowledged writes are there", others, kept | writer.acknowledged)
     settled = stage.kvctl("wait", "converged", "--timeout", "60s")
     stage.claim(f"{new} and the others hold the same, partition by partition", settled.exit == 0)
@@ -40,10 +39,11 @@ def row_of(stage: Stage, node: str) -> Any:
     return next(row for row in stage.status()["nodes"] if row["id"] == node)
 
 
-def replace(stage: Stage, dead: str) -> str:
+def replace(stage: Stage, dead: str, writer: Writer) -> str:
     """Kill, wipe, replace. The name of the new node."""
     stage.say(f"\n{dead} is killed, and its disk is gone: it will not come back.")
     stage.kvctl("fault", "wipe", dead, "--yes")
+    earlier = len(writer.acknowledged)
     begun = time.monotonic()
     stage.wait(f"the others to call {dead} down", lambda: row_of(stage, dead)["state"] == "down")
     held = row_of(stage, dead)["partitions"]
@@ -58,8 +58,13 @@ def replace(stage: Stage, dead: str) -> str:
         f"the {held} places of {dead} go to {new}, and nothing else moves",
         one_to_one and optimal(plan) and plan["replicas_moved"] == held,
     )
+    before_move = len(writer.acknowledged)
     stage.kvctl("cluster", "commit")
     moved(stage, WHOLE_WITHIN)
+    stage.claim(
+        f"writes went on while {dead} was dead, and during the move",
+        earlier < before_move < len(writer.acknowledged),
+    )
     took_s = time.monotonic() - begun
     stage.claim(f"whole again {took_s:.0f} s after the kill", took_s < WHOLE_WITHIN_S)
     members = [n["id"] for n in stage.status()["nodes"] if n["member"] != "outside"]

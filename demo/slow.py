@@ -41,7 +41,7 @@ def tell(stage: Stage) -> None:
     stage.title(TITLE)
     with stage.client() as kv:
         stage.say("A client sends each write to the first owner of its key.")
-        show(stage, kv)
+        stage.claim(f"{SLOW} coordinates some of the writes", show(stage, kv)[SLOW] > 0)
         stage.say(
             f"\nNow all that {SLOW} tells its peers is late. It is not down, so nobody avoids it."
         )
@@ -49,7 +49,10 @@ def tell(stage: Stage) -> None:
         stage.say(
             "The client asks a second owner when the first is late, and remembers who was faster."
         )
-        stage.claim(f"every write succeeded, and none waited for {SLOW}", not show(stage, kv)[SLOW])
+        stage.claim(
+            f"every write succeeded, and another node answered for {SLOW}",
+            not show(stage, kv)[SLOW],
+        )
         stage.kvctl("fault", "heal", "--all")
         back = stage.wait(f"{SLOW} serves again", lambda: coordinators(kv)[0][SLOW] > 0)
         show(stage, kv)

@@ -25,6 +25,7 @@ from rich.text import Text
 
 from kvctl import Client
 from kvctl.client.requests import GetOptions
+from kvctl.scenarios.abridged import abridged, short_contexts
 from kvctl.scenarios.sandbox import Ran, Sandbox
 
 from .readback import read_back
@@ -47,11 +48,24 @@ class Claim(NamedTuple):
 class Stage:
     """A cluster and an audience."""
 
-    def __init__(self, nodes: int = 5, *, disk_lost: bool = False, step: bool = False) -> None:
+    def __init__(
+        self,
+        nodes: int = 5,
+        *,
+        disk_lost: bool = False,
+        step: bool = False,
+        flags: tuple[str, ...] = (),
+        witnessed: bool = True,
+    ) -> None:
         """`disk_lost`: whether some story wipes a disk, which the checker must know. `step`: whether to
-        wait for enter before each command.
+        wait for enter before each command. `flags` are for `kvctl up`. `witnessed`: whether other
+        clients write meanwhile, for the checker.
         """
         self._step = step
+        self._flags = flags
+        self._witnessed = witnessed
+        self.last_command = ""
+        """The last one that was shown in this chapter."""
         self._hurry = False
         """Whether a fault is in force that ends by itself."""
         self.claims: list[Claim] = []
@@ -66,11 +80,20 @@ class Stage:
         self._exit.enter_context(self._sandbox.guarded())
         port = self._exit.enter_context(own_ports(self._nodes))
         ran = self.kvctl(
-            "up", "--nodes", str(self._nodes), "--base-port", str(port), "--allow-flush", show=False
+            "up",
+            "--nodes",
+            str(self._nodes),
+            "--base-port",
+            str(port),
+            "--allow-flush",
+            *self._flags,
+            show=False,
         )
         if ran.exit:
             self._exit.close()
             raise SystemExit(f"the demo's cluster did not start: {ran.err or ran.out}")
+        if not self._witnessed:
+            return self
         addresses = ",".join(node["address"] for node in self.status()["nodes"])
         self.witness = Witness(addresses, self._nodes, disk_lost=self._disk_lost)
         self._exit.callback(self.witness.abandon)
@@ -88,6 +111,7 @@ class Stage:
 
     def title(self, text: str) -> None:
         """Begin a chapter."""
+        self.last_command = ""
         self._console.print()
         self._console.rule(Text(text, "bold"), align="left")
 
@@ -98,7 +122,7 @@ class Stage:
     def claim(self, text: str, holds: bool) -> None:
         """Check something the store promises, in front of everyone."""
         self.claims.append(Claim(text, holds))
-        mark = Text("  holds  ", "bold green") if holds else Text("  FAILS  ", "bold red")
+        mark = Text("  checked  ", "bold green") if holds else Text("  FAILED   ", "bold red")
         self._console.print(mark + Text(text), soft_wrap=True)
 
     def claim_there(
@@ -112,6 +136,11 @@ class Stage:
         for problem in found.problems[:PROBLEMS_SHOWN]:
             self.say(f"          {problem}")
 
+    @property
+    def score(self) -> str:
+        """How many claims have held, as a sentence."""
+        return f"{sum(claim.holds for claim in self.claims)} of {len(self.claims)} claims held."
+
     def show(self, shown: RenderableType) -> None:
         """A table, or anything else Rich can draw."""
         self._console.print(shown)
@@ -121,16 +150,28 @@ class Stage:
     def kvctl(self, *args: str, show: bool = True, stdin: str | None = None) -> Ran:
         """Run a command as a user would, and show it with what it printed."""
         if show:
-            self._console.print(Text("$ kvctl " + " ".join(args), "cyan"), soft_wrap=True)
-            self._pause(args)
+            self._announce(args)
         ran = self._sandbox.kvctl(*args, stdin=stdin)
         if show:
             for text, style in ((ran.out, ""), (ran.err, "yellow")):
-                for line in text.rstrip().splitlines():
+                for line in abridged(text):
                     self._console.print(Text("  " + line, style), soft_wrap=True)
             if ran.exit:
                 self._console.print(Text(f"  (exit {ran.exit})", "dim"))
         return ran
+
+    def must(self, *args: str) -> Any:
+        """Show and run a command, and return its JSON. Ends the story if it fails."""
+        self._announce(args)
+        ran = self._sandbox.kvctl("-o", "json", "--timeout", "10s", *args)
+        if ran.exit:
+            raise SystemExit(f"kvctl {self.last_command} failed: {ran.err or ran.out}")
+        return ran.json
+
+    def _announce(self, args: tuple[str, ...]) -> None:
+        self.last_command = short_contexts(" ".join(args))
+        self._console.print(Text(f"$ kvctl {self.last_command}", "cyan"), soft_wrap=True)
+        self._pause(args)
 
     @contextmanager
     def running(self, *args: str) -> Iterator[list[str]]:
@@ -151,7 +192,7 @@ class Stage:
         def show() -> None:
             for line in process.stdout or ():
                 lines.append(line)
-                self.say(f"  {line.rstrip()}")
+                self.say("  " + "".join(abridged(line)).lstrip())
 
         reader = threading.Thread(target=show)
         with process:
@@ -198,7 +239,7 @@ class Stage:
         while time.monotonic() < deadline:
             if holds():
                 return True
-            time.sleep(0.05)
+            time.sleep(0.1)
         self.say(f"(waited {seconds:.0f} s in vain for {what})")
         return False
 

@@ -19,7 +19,7 @@ OPENING = 100
 TOTAL = OPENING * len(ACCOUNTS)
 TELLERS, KILLS = 3, 2
 AWAY_S = 1.5
-"""How long each node is dead."""
+"""How long each node is dead at least."""
 AGAIN_S = 0.02
 
 
@@ -46,21 +46,35 @@ def tell(stage: Stage) -> None:
             try:
                 tellers = [pool.submit(teller, stage.client(), n, stop) for n in range(TELLERS)]
                 auditor = pool.submit(audit, stage.client(), stop)
-                kill_in_turn(stage)
+                kill_in_turn(stage, client)
             finally:
                 stop.set()
         transfers = sum((one.result() for one in tellers), Counter())
         judge(stage, client, transfers, auditor.result())
 
 
-def kill_in_turn(stage: Stage) -> None:
+def kill_in_turn(stage: Stage, client: Client) -> None:
     """Kill owners of accounts, one after the other."""
     owners = dict.fromkeys(node for account in ACCOUNTS[:2] for node in stage.owners(account))
     for victim in list(owners)[:KILLS]:
         stage.kvctl("fault", "kill", victim, "--yes")
         time.sleep(AWAY_S)
+        stage.claim(f"money moves while {victim} is dead", money_moves(stage, client))
         stage.kvctl("fault", "restart", victim)
         stage.claim(f"{victim} is back", stage.wait("all nodes up", stage.all_up))
+
+
+def money_moves(stage: Stage, client: Client) -> bool:
+    """Wait for two snapshots of the accounts that differ."""
+    snapshots: set[tuple[bytes, ...]] = set()
+
+    def differ() -> bool:
+        with suppress(KvError):
+            balances = client.transaction(ACCOUNTS, lambda _: None)
+            snapshots.add(tuple(balances[account] for account in ACCOUNTS))
+        return len(snapshots) > 1
+
+    return stage.wait("a transfer", differ)
 
 
 def judge(stage: Stage, client: Client, transfers: Counter[str], totals: Counter[int]) -> None:
@@ -70,7 +84,6 @@ def judge(stage: Stage, client: Client, transfers: Counter[str], totals: Counter
         f"{transfers['maybe']} have an unknown outcome"
     )
     stage.kvctl("get", *ACCOUNTS)
-    stage.claim("money has moved while nodes died", transfers["done"] > 0)
     stage.claim(f"all {totals.total()} snapshots add up to {TOTAL}", set(totals) == {TOTAL})
     stage.claim(f"the accounts hold {TOTAL} in the end", total(client) == TOTAL)
 

@@ -2,7 +2,7 @@
 
     python -m tools.console_pictures DIRECTORY        (make pictures)
 
-It takes about five minutes. Latencies are those of the machine, so run it on a quiet one.
+It takes about seven minutes. Latencies are those of the machine, so run it on a quiet one.
 """
 
 from __future__ import annotations
@@ -14,15 +14,18 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 from textual.pilot import Pilot
 
 from kvctl import Client, KvError
 from kvctl.cli.programs.dashboard import live_console
+from kvctl.cli.programs.demo import story_console
 from kvctl.console.app import Console
+from kvctl.console.film import FilmConsole
+from kvctl.console.story import Story
 from kvctl.local import cluster as local
-from kvctl.render.merkle import paths_of
 from kvctl.target import named_target
 from kvnode.config import ACTIVITY_WINDOW_S
 from kvnode.protocol.ring import partition_of
@@ -36,6 +39,7 @@ SIZE, DATA_SIZE, TABLES_SIZE = (120, 36), (120, 30), (120, 20)
 KEYS, PARTITIONS = 100_000, 32
 KEY = "cart:1"
 ANIMATION_BYTES_MAX = 1_000_000
+FILM_SIZE, FRAME_S, FILM_SPEED = (110, 32), 0.9, 1.25
 PATIENCE_S = 120.0
 QUEUES_S = 70
 
@@ -45,7 +49,6 @@ class Session:
 
     def __init__(self, kvctl: Kvctl, app: Console, pilot: Pilot[None], directory: Path) -> None:
         self.kvctl, self.app, self.pilot, self.directory = kvctl, app, pilot, directory
-        self.frames: list[Frame] = []
 
     async def run(self, *words: str) -> None:
         """Run a command, while the console goes on."""
@@ -70,16 +73,10 @@ class Session:
         row = self.app.view.row(node)
         return row.shown_state if row is not None else ""
 
-    def frame(self, seconds: float = 1.0, caption: str = "") -> Frame:
+    def frame(self, seconds: float = 1.0) -> Frame:
         """What is on the screen."""
         strips = self.app.screen._compositor.render_strips()
-        return Frame([cells_of(strip) for strip in strips], seconds, caption)
-
-    async def film(self, caption: str, frames: int, every_s: float, shown_s: float) -> None:
-        """Add frames to the animation."""
-        for _ in range(frames):
-            self.frames.append(self.frame(shown_s, caption))
-            await asyncio.sleep(every_s)
+        return Frame([cells_of(strip) for strip in strips], seconds)
 
     def save(self, name: str, frames: list[Frame] | None = None) -> int:
         """Write frames, or else the screen as it is. Returns the size."""
@@ -89,54 +86,41 @@ class Session:
         return size
 
 
-async def hints(session: Session, victim: str) -> None:
-    """A node dies under load, hints pile up, and flow back."""
+async def take_film(kvctl: Kvctl, directory: Path) -> None:
+    """The README's animation: `kvctl demo film`, as a viewer sees it."""
+    with closing(Story("film")) as story, story_console(story, FilmConsole, readonly=False) as app:
+        async with app.run_test(size=FILM_SIZE) as pilot:
+            session = Session(kvctl, app, pilot, directory)
+            frames = []
+            await session.until(lambda: app.cue.caption and app.view.ring)
+            while not app.cue.last:
+                assert not story.over, story.transcript()
+                if app.cue.caption in screen_text(app):  # else the page is being built
+                    frames.append(session.frame(FRAME_S / FILM_SPEED))
+                await asyncio.sleep(FRAME_S)
+        assert story.dismiss() == 0, story.transcript()
+    assert session.save("story", frames) < ANIMATION_BYTES_MAX
+
+
+async def dead_owner(session: Session, victim: str) -> None:
+    """An owner of a key dies under load."""
     await session.press("2", "L", "slash", *KEY, "enter")
     await session.until(lambda: session.app.traffic.counts.acknowledged > 500)
-    await session.film("The hash of a key is a place on the ring. Three nodes own it.", 3, 1, 1.2)
-    await session.run("hints", "throttle", "70")
     await session.run("fault", "kill", victim, "--yes")
     await session.until(lambda: session.state(victim) == "down")
     session.save("ring")
-    await session.film(f"{victim} dies. Its arcs go dark, and a fallback stands in.", 3, 1, 1.2)
-    await session.press("escape")
-    await session.film(f"Writes go on. The others keep hints for {victim}.", 7, 1, 0.5)
     await session.run("fault", "heal", "--all")
-    await session.until(lambda: all(held.hints.reachable for held in session.app.view.hints))
-    back = f"{victim} is back, and the hints flow to it."
-    end = len(session.frames) + 40
-    while session.app.view.point.hints and len(session.frames) < end:
-        await session.film(back, 1, 0.25, 0.2)
-    await session.until(lambda: session.app.view.point.hints == 0)
-    await session.film("Every acknowledged write was read back.", 1, 0, 2.0)
-    assert session.app.traffic.counts.lost == 0
-    await session.press("L")
+    await session.press("escape", "L")
 
 
 async def tree(session: Session, victim: str) -> None:
-    """One write misses a node, its hint is dropped, and an exchange finds it."""
+    """A node loses writes, and an exchange finds them."""
     await session.run("wait", "converged", "--timeout", "90s")
-    await session.run("fault", "kill", victim, "--yes")
-    await session.until(lambda: session.state(victim) == "down")
-    await session.run("put", KEY, "milk, bread")
-    await session.until(lambda: session.app.view.point.hints)
-    await asyncio.to_thread(session.kvctl, "hints", "drop", victim, "--yes")  # not on the dead one
-    await session.until(lambda: session.app.view.point.hints == 0)
-    await session.run("fault", "heal", "--all")
+    await session.run("fault", "lose-writes", victim)
     await session.press("5")
-
-    def found() -> bool:
-        traces = session.app.view.traces
-        return bool(traces) and [key.key for key in traces[-1].trace.keys] == [KEY.encode()]
-
-    await session.until(lambda: found() and not session.app.view.point.exchanges_left)
+    await session.until(lambda: ":lost:" in screen_text(session.app))
+    await session.until(lambda: not session.app.view.point.exchanges_left)
     session.save("repair")
-    steps = paths_of(session.app.view.traces[-1].trace)[0].steps
-    caption = f"Later {victim} misses a write, and the hint is lost. Hash trees find the key."
-    for step in range(1, steps + 1):
-        await session.press("right")
-        await session.film(caption, 1, 0, 4.0 if step == steps else 1.6)
-    assert session.save("story", session.frames) < ANIMATION_BYTES_MAX
 
 
 async def split(session: Session) -> None:
@@ -150,7 +134,6 @@ async def split(session: Session) -> None:
         await session.press(key)
         session.save(name)
     await session.run("fault", "heal", "--all")
-    await session.run("hints", "throttle", "5000")
     await session.until(lambda: view().point.hints == 0)
     await session.run("fault", "kill", "n3", "--yes")
     await session.press("1")
@@ -192,7 +175,7 @@ async def take(kvctl: Kvctl, directory: Path, victim: str) -> None:
     async with app.run_test(size=SIZE) as pilot:
         session = Session(kvctl, app, pilot, directory)
         await session.until(lambda: app.view.ring)
-        await hints(session, victim)
+        await dead_owner(session, victim)
         await tree(session, victim)
         await split(session)
         await join(session)
@@ -270,6 +253,7 @@ def main(directory: Path) -> None:
         kvctl = Kvctl(Path(home))
         os.environ["KVCTL_HOME"] = home
         try:
+            asyncio.run(take_film(kvctl, directory))
             shop = Shop(kvctl.up(3, "-q", str(PARTITIONS), "--fronts", "-o", "json").json)
             asyncio.run(take_data(kvctl, directory, shop))
             kvctl("down", "--wipe", "--yes")

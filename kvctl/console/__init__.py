@@ -27,6 +27,7 @@ keyqueue.py       delivers keys one at a time
 terminal.py       reads the terminal, whatever it sends
 ending.py         signals, and the terminal after them
 story.py          a demo that runs beside the console
+film.py           the console that shows the film, with captions
 labconsole.py     the console with the lesson of a lab
 web.py            the console in a browser; its page is in `browser`
 """

@@ -344,9 +344,9 @@ class Console(App[None]):
         return self._said if monotonic() < self._said_until else ()
 
     @property
-    def story_line(self) -> Line:
+    def story_lines(self) -> list[Line]:
         """What the story that runs beside the console has told last; empty without one."""
-        return ((" " + self._told, "accent"),) if self._told else ()
+        return [((" " + self._told, "accent"),)] if self._told else []
 
     def add_event(self, text: str, node: str = "console", kind: str = "command") -> None:
         """Add something that happened in this console to the events."""
@@ -422,6 +422,17 @@ class Console(App[None]):
                 self.set_timer(SETTLE_S, settle)
             return
         self._close_subpages()
+
+    def show_screen(self, screen: str) -> None:
+        """Open a screen for a lesson or the film, as typed after a colon, in place of this one."""
+        self._close_subpages()
+        if isinstance(self.screen, Page):
+            self.screen.reset()
+        word, _, key = screen.partition(" ")
+        if word == "key":  # both are about the replicas
+            self.push_screen(KeyPage(self, os.fsencode(key), replicas=True))
+        else:
+            self.command(screen)
 
     def _close_subpages(self) -> None:
         while len(self.screen_stack) > 1:

@@ -56,7 +56,7 @@ class Board(Protocol):
         ...
 
     @property
-    def story_line(self) -> Line:
+    def story_lines(self) -> list[Line]:
         """What the story that runs beside the console has told last; empty without one."""
         ...
 

@@ -30,12 +30,12 @@ RESTORE_S = 2.0
 """How long it may then take to restore the terminal."""
 
 
-def run_console(app: Console) -> int:
+def run_console(app: Console, unseen_size: tuple[int, int] | None = None) -> int:
     """Run the console until the user leaves it or a signal ends it. Returns the exit code. Raises
-    the exception that ended the console, if one did.
+    the exception that ended the console, if one did. With `unseen_size` it uses no terminal.
     """
     with _ended_by_signals(app), _ended_with_terminal(), _input_ended(app), _threads_watched(app):
-        app.run()
+        app.run(headless=unseen_size is not None, size=unseen_size)
     if app.crash is not None:
         raise app.crash
     return app.return_code or 0

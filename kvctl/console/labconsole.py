@@ -9,12 +9,9 @@ Promises: every screen and key of the console works, and what is done with them 
 
 from __future__ import annotations
 
-import os
-import shutil
 import signal
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from typing import ClassVar
 
 from msgspec.structs import replace
@@ -25,7 +22,6 @@ from textual.message import Message
 from textual.widget import Widget
 from textual.widgets import Input
 
-from kvctl.client.endpoints import NoHome, home
 from kvctl.console import keymap
 from kvctl.console.actions import Runner
 from kvctl.console.app import Console
@@ -38,7 +34,6 @@ from kvctl.console.model.sampler import Poller, Sampler
 from kvctl.console.model.view import ClusterView, concealed
 from kvctl.console.page import Page
 from kvctl.console.questionpage import QuestionPage
-from kvctl.console.screens.key import KeyPage
 from kvctl.console.widgets.dialogs import TextDialog
 from kvctl.console.widgets.lesson import ConsoleLearner, LessonPane, opens_box
 from kvctl.console.widgets.tones import clean
@@ -47,6 +42,7 @@ from kvctl.labs.lab import Lab
 from kvctl.labs.lesson import Interrupted, Lesson, LessonState, Note, Score, same_command
 from kvctl.local.cluster import load
 from kvctl.local.warden import sweep
+from kvctl.scenarios.sandbox import inside
 from kvctl.target import named_target
 
 END_S = 2.0
@@ -136,22 +132,11 @@ class LabConsole(Console):
         if now.step != seen.step:
             self.learner.active, self.learner.folded, seen = True, False, LessonState()
         if now.screen != seen.screen and isinstance(self.screen, Page):
-            self._open(now.screen)
+            self.show_screen(now.screen)
         for at in range(max(1, len(seen.notes)), len(now.notes)):
             if now.notes[at].kind == "output":
                 self._show_output(now.notes[at - 1], now.notes[at].text.split("\n"))
         self._follow()
-
-    def _open(self, screen: str) -> None:
-        while len(self.screen_stack) > 1:
-            self.pop_screen()
-        if isinstance(self.screen, Page):
-            self.screen.reset()
-        word, _, key = screen.partition(" ")
-        if word == "key":  # lessons are about the replicas
-            self.push_screen(KeyPage(self, os.fsencode(key), replicas=True))
-        else:
-            self.command(screen)
 
     def _show_output(self, command: Note, output: list[str]) -> None:
         self.feed.poll_now()
@@ -204,25 +189,11 @@ class LabConsole(Console):
             super().command(text)
 
 
-@contextmanager
-def inside(cluster: LabCluster) -> Iterator[None]:
-    """Give this process and its commands the home of the lab, with the user's own keys in it."""
-    with suppress(OSError, NoHome):
-        shutil.copy(home() / "keys.toml", cluster.sandbox.home)
-    outside = {name: os.environ.pop(name) for name in [*os.environ] if name.startswith("KVCTL_")}
-    os.environ["KVCTL_HOME"] = str(cluster.sandbox.home)
-    try:
-        yield
-    finally:
-        del os.environ["KVCTL_HOME"]
-        os.environ.update(outside)
-
-
 def take_lab(
     lab: Lab, name: str, cluster: LabCluster, after: str, commands: Commands
 ) -> tuple[int, Score]:
     """Run the console until the learner leaves it. Returns its exit code, and the score."""
-    with inside(cluster):
+    with inside(cluster.sandbox.home):
         app = LabConsole(lab, name, cluster, after, commands)
         try:
             return run_console(app), app.lesson.score

@@ -96,7 +96,8 @@ class Page(Screen[None]):
     @property
     def footnotes(self) -> int:
         """How many lines the traffic, the story and the prompt take from the body now."""
-        return sum(self.query_one(f"#{name}").display for name in ("traffic", "story", "prompt"))
+        others = sum(self.query_one(f"#{name}").display for name in ("traffic", "prompt"))
+        return others + len(self.board.story_lines)
 
     def _size_classes(self) -> dict[str, bool]:
         """Each class of `WIDTHS` and `HEIGHTS`, and whether the page has it at its size."""
@@ -227,8 +228,10 @@ class Page(Screen[None]):
             traffic.display = bool(counts) and not self.has_class("-low")
             traffic.show([counts])
             story = self.query_one("#story", Text)
-            story.display = bool(self.board.story_line)
-            story.show([self.board.story_line])
+            caption = self.board.story_lines
+            story.display = bool(caption)
+            story.set_class(len(caption) > 1, "film")
+            story.show(caption)
             self.show(view, now_ms)
             self._leave_bare_table()
 

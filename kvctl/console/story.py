@@ -15,11 +15,13 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from kvctl.client.errors import KvError
+from kvctl.scenarios.cues import cue_in
 
-START_S = 30.0
+START_S = 90.0
 LOOK_S = 0.1
 END_S = 30.0
 
@@ -34,28 +36,30 @@ class Story:
         self._log = self.directory / "said"
         env = os.environ | {
             "KVCTL_DEMO_HOME": str(self.home),
-            "COLUMNS": "110",
+            "COLUMNS": str(min(100, shutil.get_terminal_size((100, 0)).columns)),
             "PYTHONUNBUFFERED": "1",
+            "PYTHONIOENCODING": "utf-8",
         }
         with self._log.open("wb") as log:
             self._process = subprocess.Popen(  # noqa: S603 -- our own command
                 [sys.executable, "-m", "kvctl", "demo", name],
                 env=env,
-                stdin=subprocess.DEVNULL,
+                stdin=subprocess.PIPE,
+                bufsize=0,
                 stdout=log,
                 stderr=subprocess.STDOUT,
             )
         self._read = 0
 
     def addresses(self) -> list[str]:
-        """Return the addresses of the story's nodes once they are known. Raises `KvError`."""
+        """Return the addresses of the story's nodes once it has begun. Raises `KvError`."""
         import msgspec
 
         from kvctl.local.cluster import ClusterSpec
 
         path = self.home / "clusters" / "local" / "cluster.json"
         deadline = time.monotonic() + START_S
-        while not path.exists():
+        while not (path.exists() and self._log.stat().st_size):
             if self._process.poll() is not None or time.monotonic() > deadline:
                 raise KvError(
                     f"the story did not start:\n{self._log.read_text(errors='replace')[-500:]}"
@@ -81,6 +85,22 @@ class Story:
             if line.strip():
                 yield line.rstrip()
 
+    def reply(self, text: str) -> None:
+        """Let a story go on that waits after a cue."""
+        assert self._process.stdin is not None
+        with suppress(BrokenPipeError):  # `over` says so
+            self._process.stdin.write(f"{text}\n".encode())
+
+    def dismiss(self) -> int:
+        """Let a story end at its next cue. Returns its exit code."""
+        self._process.communicate()
+        return self._process.returncode
+
+    def transcript(self) -> list[str]:
+        """All lines that the story has printed, without its cues."""
+        lines = self._log.read_text("utf-8", "replace").splitlines()
+        return [line for line in lines if cue_in(line) is None]
+
     def finish(self) -> int:
         """Print all output of the story until it ends. Returns its exit code."""
         printed = 0
@@ -104,4 +124,6 @@ class Story:
                 self._process.wait(END_S)
             except subprocess.TimeoutExpired:
                 self._process.kill()
+        if self._process.stdin is not None:
+            self._process.stdin.close()
         shutil.rmtree(self.directory, ignore_errors=True)

@@ -38,6 +38,7 @@ from kvctl.labs.script import (
     Template,
     Until,
 )
+from kvctl.scenarios.abridged import abridged, short_contexts
 from kvctl.scenarios.sandbox import Ran
 
 POLL_S, GLANCE_S = 0.2, 1.0
@@ -277,16 +278,17 @@ class Lesson:
             if words is None:
                 self._note("output", "a quote is not closed")
             else:
-                self._run_shown(words)
+                self._run_shown(words, in_full=True)
 
-    def _run_shown(self, words: Sequence[str]) -> Ran:
+    def _run_shown(self, words: Sequence[str], *, in_full: bool = False) -> Ran:
         call = None
         with suppress(KvError):  # running it says what is wrong
             call = self._cluster.parser(words)
         self._notes.append(Note("command", typed(words), call))
         self._show("busy", "running")
         ran = self._cluster.run(words)
-        lines = [*ran.out.splitlines(), *ran.err.splitlines()]
+        split = str.splitlines if in_full else abridged
+        lines = [*split(ran.out), *split(ran.err)]
         # A command's advice on what to type next would compete with the lab's.
         lines = [line for line in lines if not line.lstrip().startswith("next: ")]
         self._note("output", "\n".join([*lines, *[f"(exit {ran.exit})"] * bool(ran.exit)]))
@@ -407,5 +409,4 @@ def _normal(words: Sequence[str]) -> tuple[str, set[str]]:
 
 def typed(words: Sequence[str]) -> str:
     """A command as it is shown. A context is cut: it says nothing to people."""
-    shown = (f"{w[:9]}…" if w[:3] == "c1." and len(w) > 20 else shlex.quote(w) for w in words)
-    return " ".join(("kvctl", *shown))
+    return short_contexts(shlex.join(("kvctl", *words)))

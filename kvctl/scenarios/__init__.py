@@ -13,6 +13,8 @@ blocking.py     the same for code that waits for its answers
 tools.py        conversions, backups, restores and scripts on a simulated cluster
 schedule.py     the backup service there
 sandbox.py      a temporary home in which the commands of a demo or a lab run
+abridged.py     their output, without ids and timestamps
+cues.py         what the script of the film tells the console
 verdict.py      the result, as text and as JSON
 """
 

@@ -12,10 +12,11 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from kvctl.client.endpoints import NoHome, home
 from kvctl.local.warden import guarded, sweep
 
 COMMAND_S = 90
@@ -66,3 +67,17 @@ class Sandbox:
             check=False,
         )
         return Ran(done.returncode, done.stdout, done.stderr)
+
+
+@contextmanager
+def inside(temporary: Path) -> Iterator[None]:
+    """Give this process and its commands a temporary home, with the user's own keys in it."""
+    with suppress(OSError, NoHome):
+        shutil.copy(home() / "keys.toml", temporary)
+    outside = {name: os.environ.pop(name) for name in [*os.environ] if name.startswith("KVCTL_")}
+    os.environ["KVCTL_HOME"] = str(temporary)
+    try:
+        yield
+    finally:
+        del os.environ["KVCTL_HOME"]
+        os.environ.update(outside)

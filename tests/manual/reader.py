@@ -148,7 +148,7 @@ class Reader:
 
     def _run(self, line: str) -> Ran:
         env, words = self.kvctl.env, shlex.split(line)
-        if words[0] == "make":  # CI runs `make test`, and test_demos.py the tour of `make demo`
+        if words[0] == "make":  # CI runs `make test`, and test_film.py the film of `make demo`
             words = ["make", "-C", str(ROOT), "--dry-run", words[1]]
             return self._process(words)
         for command, (shown, key) in ON_A_TERMINAL.items():

@@ -17,7 +17,7 @@ STORY_S = 840
 @pytest.mark.timeout(STORY_S + 60)
 @pytest.mark.parametrize("story", ["tour", "backup", "queue", "scale", "unattended"])
 def test_a_story_keeps_its_claims(story: str, kvctl: Kvctl) -> None:
-    """The tour is what `make demo` tells."""
+    """The tour has the stories about failures, among them `merkle` and `refill`."""
     command = [sys.executable, "-m", "kvctl", "demo", story]
     ran = subprocess.run(command, env=kvctl.env, capture_output=True, text=True, timeout=STORY_S)
     held = re.search(r"(?m)^([1-9]\d*) of \1 claims held", ran.stdout)

@@ -27,7 +27,7 @@ PRIVATE = {
         "textual.app": ("_background_screens", "_batch_count", "_driver", "_handle_exception"),
         "textual.drivers.linux_driver": ("_disable_mouse_support",),
         "textual.message_pump": ("_parent",),
-        "textual.screen": ("_compositor_refresh", "_css_update_count"),
+        "textual.screen": ("_compositor", "_compositor_refresh", "_css_update_count"),
     },
     "textual-serve": {"textual_serve.server": ("_make_app",)},
 }

@@ -171,7 +171,11 @@ def stories(slot: Slot) -> list[Candidate]:
     """The stories of `kvctl demo`."""
     from kvctl_demo import STORIES
 
-    return [*((name, module.TITLE) for name, module in STORIES.items()), ("tour", "most of them")]
+    return [
+        *((name, module.TITLE) for name, module in STORIES.items()),
+        ("tour", "most of them"),
+        ("film", "a short film of the console"),
+    ]
 
 
 def labs(slot: Slot) -> list[Candidate]:

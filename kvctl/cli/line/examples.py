@@ -455,6 +455,7 @@ EXAMPLES = {
     """,
     "demo": """
         kvctl demo                                  # lists the demos
+        kvctl demo film
         kvctl demo hints
         kvctl demo partition --step                 # Enter runs the next command
     """,

@@ -84,8 +84,10 @@ def open_console(
     return code
 
 
-def live_console(target: Target, *, readonly: bool, record: Path | None = None) -> Console:
-    """A console whose screens, commands and completion all use this target."""
+def live_console(
+    target: Target, *, readonly: bool, record: Path | None = None, kind: type[Console] | None = None
+) -> Console:
+    """A console whose screens, commands and completion all use this target. `kind`: a subclass."""
     from kvctl.cli.line.offers import offers
     from kvctl.cli.line.parser import parse_line
     from kvctl.cli.nodes.localcluster import local_cluster_of
@@ -102,7 +104,7 @@ def live_console(target: Target, *, readonly: bool, record: Path | None = None) 
     recorder = Recorder(record) if record is not None else None
     runner = Runner(parse_line, target, cluster.name if cluster else None)
     poller = Poller(target.addresses, cluster, target, Diagnoser(target, cluster))
-    return Console(
+    return (kind or Console)(
         LiveFeed(Sampler(poller), recorder, str(record or "")),
         readonly=readonly,
         runner=runner,

@@ -8,8 +8,11 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from functools import partial
 from operator import itemgetter
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
@@ -17,11 +20,18 @@ from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage
 from kvctl.effects import Reads
 
+if TYPE_CHECKING:
+    from kvctl.console.app import Console
+    from kvctl.console.story import Story
+
+AnyConsole = TypeVar("AnyConsole", bound="Console")
+
 
 def register(app: typer.Typer) -> None:
     """Add the command."""
     effect = Reads(
-        host=itemgetter("name"), terminal=lambda given: given["dashboard"] or given["step"]
+        host=itemgetter("name"),
+        terminal=lambda given: given["dashboard"] or given["step"] or given["name"] == "film",
     )
     command(app, effect)(demo)
 
@@ -30,7 +40,10 @@ def demo(
     ctl: Ctl,
     name: Annotated[
         str | None,
-        typer.Argument(metavar="[NAME]", help="A demo, or `tour` for all failure demos."),
+        typer.Argument(
+            metavar="[NAME]",
+            help="A demo, `film` for a short film of the console, or `tour` for all failure demos.",
+        ),
     ] = None,
     dashboard: Annotated[
         bool, typer.Option("--dashboard", help="Show the cluster in the console meanwhile.")
@@ -41,7 +54,8 @@ def demo(
     list_them: Annotated[bool, typer.Option("--list", help="List the demos.")] = False,
 ) -> None:
     """List or run the failure demos."""
-    from kvctl_demo import STORIES, TOUR, run
+    from kvctl_demo import STORIES, TOUR, film, run
+    from kvctl_demo.stage import HOME
 
     from kvctl.output import Table, View
 
@@ -51,12 +65,17 @@ def demo(
         rows = (
             *((story, module.TITLE) for story, module in STORIES.items()),
             ("tour", f"{', '.join(TOUR)}: one after another"),
+            ("film", film.TITLE),
         )
         data = {"stories": [{"name": story, "title": title} for story, title in rows]}
         lines = tuple(data["stories"])
         return ctl.show(View("demo", data, Table(("NAME", "STORY"), rows), lines))
+    if name == "film":
+        if step:
+            raise Usage("the film has no steps: space pauses it", "kvctl demo film")
+        raise typer.Exit(film.run() if HOME in os.environ else _show_film())
     if name != "tour" and name not in STORIES:
-        raise Usage(f"there is no story {name!r}: one of {', '.join(STORIES)}, or tour")
+        raise Usage(f"there is no story {name!r}: one of {', '.join(STORIES)}, tour or film")
     if step and (dashboard or not sys.stdin.isatty()):
         raise Usage("--step waits for the enter key, so it needs a terminal of its own")
     if dashboard:
@@ -67,19 +86,50 @@ def demo(
     raise typer.Exit(run(TOUR if name == "tour" else [name], step=step))
 
 
-def _watch(name: str) -> int:
-    """Run a story while the console shows its cluster. Returns the exit code of the story."""
+@contextmanager
+def story_console(story: Story, kind: type[AnyConsole], *, readonly: bool) -> Iterator[AnyConsole]:
+    """A console of a story's cluster. Its commands see no other cluster."""
     from kvctl.cli.programs.dashboard import live_console
-    from kvctl.console.ending import run_console
-    from kvctl.console.story import Story
+    from kvctl.scenarios.sandbox import inside
     from kvctl.target import Target
 
-    story = Story(name)
-    try:
-        addresses = story.addresses()
-        os.environ["KVCTL_HOME"] = str(story.home)
-        app = live_console(Target(tuple(addresses), "cluster local"), readonly=True)
+    target = Target(tuple(story.addresses()), "cluster local")
+    with inside(story.home):
+        app = live_console(target, readonly=readonly, kind=kind)
+        assert isinstance(app, kind)
         app.story = story
+        yield app
+
+
+def _watch(name: str) -> int:
+    """Run a story while the console shows its cluster. Returns the exit code of the story."""
+    from kvctl.console.app import Console
+    from kvctl.console.ending import run_console
+    from kvctl.console.story import Story
+
+    with closing(Story(name)) as story, story_console(story, Console, readonly=True) as app:
         return run_console(app) or story.finish()
-    finally:
-        story.close()
+
+
+def _show_film() -> int:
+    """Play the film on the terminal, or else print it. Returns the exit code of its script."""
+    from kvctl.console.story import Story
+
+    on_terminal = all(map(os.isatty, range(3))) and os.environ.get("TERM") != "dumb"
+    print("Starting five temporary nodes ...", flush=True)
+    with closing(Story("film")) as story:
+        # These load while the nodes start.
+        from kvctl.console.ending import run_console
+        from kvctl.console.film import PIPE_SIZE, FilmConsole
+
+        with story_console(story, FilmConsole, readonly=False) as app:
+            if not on_terminal:
+                app.printer = partial(print, file=sys.stdout, flush=True)
+            if code := run_console(app, None if on_terminal else PIPE_SIZE):
+                return code
+        code = story.dismiss()
+        for line in story.transcript() if on_terminal else story.news():
+            print(line)
+        if not app.cue.last:
+            print("The film was not played to its end.")
+        return code

@@ -7,6 +7,8 @@ from pathlib import Path
 import pytest
 from kvctl_demo.stage import HOME, Stage, own_ports
 
+from kvctl.scenarios.abridged import abridged
+
 
 def test_a_step_waits_for_enter_but_never_while_a_fault_is_running_out(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
@@ -31,3 +33,21 @@ def test_two_demos_take_different_ports_though_no_node_listens() -> None:
     """Nodes take a while to start, and stories kill all of them."""
     with own_ports(5) as first, own_ports(5) as second:
         assert abs(first - second) > 5
+
+
+def test_readers_get_no_ids_timestamps_or_long_contexts() -> None:
+    """All else stays, and tables stay aligned."""
+    printed = (
+        "ID  TARGET  SINCE                     LEFT\n"
+        "f1  n3      2030-01-31T14:05:00.000Z  until healed\n"
+        "n2  present  digest 0123456789ab\n"
+        '    Sx:1  2030-01-31T14:05:00.000Z  "milk"\n'
+        f"next: kvctl put k v --context c1.{'A' * 99}\n"
+    )
+    assert abridged(printed) == [
+        "TARGET  LEFT",
+        "n3      until healed",
+        "n2  present",
+        '    Sx:1  "milk"',
+        "next: kvctl put k v --context c1.AAAAAA…",
+    ]
