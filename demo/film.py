@@ -178,10 +178,10 @@ def join(film: Film) -> None:
     before = {node: hints.owned(client, node, film.written) for node in old_nodes}
     new = stage.must("node", "add")["node"]
     stage.must("cluster", "join", new)
-    plan = client.admin.plan()
+    stage.must("cluster", "plan")
     caption = f"{new} is to join. It takes a few partitions from each node."
     film.shot(caption, 5, screen="plan", awaits="after", still=True)
-    stage.must("cluster", "commit", plan.id)
+    stage.must("cluster", "commit")
     film.shot(f"The partitions move to {new}.", 2, screen="ring")
     is_ready = film.reaches(conditions.ring_ready)
     with stage.client() as fresh:

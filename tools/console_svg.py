@@ -44,7 +44,6 @@ class Frame(NamedTuple):
 
     rows: list[list[Cell]]
     seconds: float = 1.0
-    caption: str = ""
 
 
 def cells_of(row: Iterable[Segment]) -> list[Cell]:
@@ -126,7 +125,6 @@ def svg_of(frames: Sequence[Frame], title: str) -> str:
     defs, groups = [], []
     width = len(frames[0].rows[0]) * W + 2 * PAD
     height = len(frames[0].rows) * H + 2 * PAD
-    top = 34 * any(frame.caption for frame in frames)
     # The frames in which each piece is at each place.
     shown: dict[str, list[int]] = defaultdict(list)
     for number, frame in enumerate(frames):
@@ -139,11 +137,6 @@ def svg_of(frames: Sequence[Frame], title: str) -> str:
                     defs += [f'<g id="{pieces[piece]}">{drawn}</g>'] * bool(drawn)
                 if pieces[piece]:
                     shown[f'<use href="#{pieces[piece]}" x="{x * W}" y="{y * H}"/>'].append(number)
-        if frame.caption:
-            caption = (
-                f'<text class="c" x="{width // 2 - PAD}" y="-16">{escape(frame.caption)}</text>'
-            )
-            shown[caption].append(number)
     together: dict[tuple[int, ...], str] = defaultdict(str)
     for element, numbers in shown.items():
         together[tuple(numbers)] += element
@@ -160,10 +153,10 @@ def svg_of(frames: Sequence[Frame], title: str) -> str:
         )
         groups.append(f'<g display="{steps[0][1]}">{animation * (len(steps) > 1)}{elements}</g>')
     return (
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height + top}" '
-        f'width="{width}" height="{height + top}"><title>{escape(title)}</title>'
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" '
+        f'width="{width}" height="{height}"><title>{escape(title)}</title>'
         f"<style>text{{font:13px {FONTS}}}path{{shape-rendering:crispEdges}}.b{{font-weight:700}}"
-        f".c{{font:600 17px system-ui,sans-serif;fill:{INK};text-anchor:middle}}</style>"
+        "</style>"
         f'<rect width="100%" height="100%" rx="8" fill="{GROUND}"/>\n<defs>{"".join(defs)}</defs>\n'
-        f'<g transform="translate({PAD} {PAD + top})">{"".join(groups)}</g></svg>\n'
+        f'<g transform="translate({PAD} {PAD})">{"".join(groups)}</g></svg>\n'
     )

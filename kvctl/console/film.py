@@ -66,7 +66,7 @@ class FilmConsole(Console):
             for line in self.story.news():
                 cue = cue_in(line)
                 if cue is None:
-                    self._print(line)
+                    self._write_line(line)
                     continue
                 await self._shoot(cue)
                 if cue.last:
@@ -79,7 +79,7 @@ class FilmConsole(Console):
     async def _shoot(self, cue: Cue) -> None:
         before, self.cue = self.cue, cue
         if cue.caption != before.caption and not (cue.last or cue.key):
-            self._print(cue.caption)
+            self._write_line(cue.caption)
         if self.printer is not None and not cue.still:
             return
         if cue.screen != before.screen or self.printer is not None:
@@ -94,7 +94,7 @@ class FilmConsole(Console):
         if self.printer is None:
             await self._wait(cue.seconds)
         else:
-            self._print("\n".join(("", *self._frame(), "")))
+            self._write_line("\n".join(("", *self._frame(), "")))
 
     async def _catch_up(self, pattern: str) -> None:
         since_ms = self.now_ms()
@@ -118,7 +118,7 @@ class FilmConsole(Console):
     def _frame(self) -> list[str]:
         return [strip.text.rstrip() for strip in self.screen._compositor.render_strips()]
 
-    def _print(self, text: str) -> None:
+    def _write_line(self, text: str) -> None:
         if self.printer is not None:
             self.printer(text)
 

@@ -36,6 +36,13 @@ OUTCOMES = {
     "deletes": "cabb",
 }
 """What happens at each question, the longest lab first. `*`, `N` and `F` have to be found out."""
+EVIDENCE = {
+    "clocks": r"the delete \S+ had not seen",
+    "quorums": r'R=2: .*"15" from',
+    "diagnosis": r"\(injected\)",
+    "merkle": "roots differ +┃",
+}
+"""What a command must print, where a lab comments on output that no choice checks."""
 
 
 def env_in(folder: Path) -> dict[str, str]:
@@ -119,6 +126,7 @@ def test_each_lab_goes_as_it_teaches(name: str) -> None:
     assert re.findall(r"(?m)^(?:Right:|Not quite: it was) .\)", text) == verdicts, text
     assert score == Score(right=count - count // 2, wrong=count // 2, finished=True), text
     assert not re.search(r"\bunknown\b|did not see", text), text
+    assert re.search(EVIDENCE.get(name, ""), text), text
 
 
 @pytest.mark.parametrize(

@@ -32,6 +32,7 @@ PATIENCE_S = 10.0
 """How long a test waits, by the clock of its loop."""
 CLOCKS = (
     "kvctl.console.app.monotonic",
+    "kvctl.console.film.monotonic",
     "textual._time.get_time",
     "textual.message_pump.time",
     "textual.widget.monotonic",
