@@ -34,7 +34,7 @@ SIMULATED := $(addprefix tests/sim/,seeds healing registers topology disks judge
 LIVE := tests/live tests/net tests/auth/test_secure_cluster.py tests/releases/test_stored.py \
 	tests/kvctl/operate/test_local.py tests/tables/test_nodes.py \
 	$(patsubst %,tests/manual/test_%.py,tutorial tours) \
-	$(patsubst %,tests/console/test_%.py,editor monkey diagnosis elements data hostile live acting browser app sampler) \
+	$(patsubst %,tests/console/test_%.py,editor monkey diagnosis elements data hostile live acting browser app sampler play) \
 	$(patsubst %,tests/kvctl/cli/test_%.py,contract every_value formats stopping copies) \
 	$(patsubst %,tests/shell/test_%.py,disk_faults rebuild sqlite_damage sqlite_leaves sqlite_crashes)
 

@@ -1,6 +1,7 @@
 """What the console costs: `make bench-console`. One figure a line; nothing is judged here.
 
 paint     from the start of the process to the first whole screen
+typing    CPU time of the first frame, and of a character after `:` and `ctrl+p`
 large     100 simulated nodes, 1024 partitions, once a second: CPU share, frames, keys
 memory    an hour of a recording at 60x: memory early and late
 watched   what a node pays for being looked at; how far behind the nodes' own word what is shown is
@@ -9,6 +10,7 @@ watched   what a node pays for being looked at; how far behind the nodes' own wo
 from __future__ import annotations
 
 import asyncio
+import fcntl
 import gc
 import os
 import pty
@@ -18,9 +20,11 @@ import struct
 import subprocess
 import sys
 import tempfile
+import termios
 import threading
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
@@ -59,35 +63,72 @@ def tell(name: str, text: str) -> None:
 # ---- paint -----------------------------------------------------------------------------------
 
 
+class Terminal:
+    """The console of the checkout in the working directory, in a real terminal of 120x36."""
+
+    def __init__(self, *flags: str) -> None:
+        self._pid, self._fd = pty.fork()
+        if self._pid == 0:
+            os.environ["TERM"] = "xterm-256color"
+            os.execv(sys.executable, [sys.executable, "-m", "kvctl", "dashboard", *flags])
+        fcntl.ioctl(self._fd, termios.TIOCSWINSZ, struct.pack("HHHH", 36, 120, 0, 0))
+        self.read(60, until=b"READ-WRITE")
+
+    def read(self, seconds: float, until: bytes | None = None) -> None:
+        """Take its output for some time."""
+        seen, end = b"", time.monotonic() + seconds
+        while (left := end - time.monotonic()) > 0 and not (until and until in seen):
+            if select.select([self._fd], [], [], left)[0]:
+                seen += os.read(self._fd, 65536)
+
+    def cpu_ms(self) -> float:
+        """Its CPU time so far."""
+        return 1000 * sum(psutil.Process(self._pid).cpu_times()[:2])
+
+    def type(self, text: str, pause_s: float) -> float:
+        """Press keys with a pause after each, and return the CPU time of one."""
+        before = self.cpu_ms()
+        for character in text:
+            os.write(self._fd, character.encode())
+            self.read(pause_s)
+        return (self.cpu_ms() - before) / len(text)
+
+    def close(self) -> None:
+        """End the console."""
+        os.write(self._fd, b"q")
+        with suppress(OSError):
+            while os.read(self._fd, 65536):
+                pass
+        os.waitpid(self._pid, 0)
+        os.close(self._fd)
+
+
+def typing() -> None:
+    """Characters are typed into a paused replay, so that nothing else takes CPU time."""
+    terminal = Terminal("--replay", str(STORY))
+    tell("CPU, first frame", f"{terminal.cpu_ms():.0f} ms")
+    terminal.type(" ", 1)
+    for name, key, texts in (
+        (":", ":", ("fault kill n3 --for 30s", "cluster join n6")),
+        ("ctrl+p", "\x10", ("overview", "theme", "activity")),
+    ):
+        costs = []
+        for text in texts:
+            terminal.type(key, 1.5)
+            costs.append(terminal.type(text, 0.25))
+            terminal.type("\x1b", 0.5)
+        tell(f"CPU, a character after {name}", f"{statistics.mean(costs):.1f} ms")
+    terminal.close()
+
+
 def paint() -> None:
     """In a real terminal of 120x36."""
     times = []
     for _ in range(5):
         begun = time.monotonic()
-        pid, fd = pty.fork()
-        if pid == 0:
-            os.environ["TERM"] = "xterm-256color"
-            os.execv(
-                sys.executable, [sys.executable, "-m", "kvctl", "dashboard", "--replay", str(STORY)]
-            )
-        import fcntl
-        import termios
-
-        fcntl.ioctl(fd, termios.TIOCSWINSZ, struct.pack("HHHH", 36, 120, 0, 0))
-        seen = b""
-        while b"READ-WRITE" not in seen and time.monotonic() - begun < 20:
-            if select.select([fd], [], [], 0.2)[0]:
-                seen += os.read(fd, 65536)
+        terminal = Terminal("--replay", str(STORY))
         times.append(time.monotonic() - begun)
-        os.write(fd, b"q")
-        while True:
-            try:
-                if not os.read(fd, 65536):
-                    break
-            except OSError:
-                break
-        os.waitpid(pid, 0)
-        os.close(fd)
+        terminal.close()
     tell(
         "start to first whole screen",
         f"median {statistics.median(times):.2f} s, worst {max(times):.2f} s of 5",
@@ -447,6 +488,7 @@ def main(wanted: list[str]) -> None:
     """All of them, or those named."""
     parts: dict[str, Callable[[], None]] = {
         "paint": paint,
+        "typing": typing,
         "large": lambda: asyncio.run(large()),
         "memory": lambda: asyncio.run(memory()),
         "watched": watched,

@@ -20,15 +20,15 @@ from typing import TYPE_CHECKING, ClassVar
 
 from rich.console import RenderableType
 from textual import events, work
-from textual.app import App, ScreenStackError, SystemCommand
+from textual.app import App, ScreenStackError
 from textual.binding import Binding, BindingType
 from textual.driver import Driver
 from textual.drivers.linux_driver import LinuxDriver
 from textual.message import Message
 from textual.screen import Screen
-from textual.widgets import Input, OptionList
+from textual.widgets import Input
 
-from kvctl.client.endpoints import home
+from kvctl.client.endpoints import NoHome, home
 from kvctl.client.errors import Invalid, KvError, Refused
 from kvctl.console import keymap
 from kvctl.console.actions import Action, Runner, error_of, typed_action
@@ -50,10 +50,12 @@ from kvctl.console.screens.node import NodePage
 from kvctl.console.terminal import TolerantDriver
 from kvctl.console.text.help import help_lines
 from kvctl.console.text.status import State
-from kvctl.console.themes import NIGHT, SIXTEEN
+from kvctl.console.themes import DAY, NIGHT, SIXTEEN, save_theme, saved_theme
 from kvctl.console.traffic import LOAD, Traffic
 from kvctl.console.widgets.dialogs import Confirm, Consequences, TextDialog
 from kvctl.console.widgets.editor import EDITOR_BYTES_MAX, ValueEditor
+from kvctl.console.widgets.palette import Entry, Palette
+from kvctl.console.widgets.prompt import LineInput
 from kvctl.console.widgets.screennames import MORE, ScreenNames
 from kvctl.console.widgets.tones import Line, clean
 from kvctl.effects import Invocation
@@ -79,6 +81,8 @@ FAILED_S = 10.0
 """How long the reason for a failure stays. The events keep it."""
 JOURNAL_EVENTS_MAX = 200
 PASTED_LINE_CHARS_MAX = 12_000
+ISOLATED_FOR = "5m"
+"""Long enough for an experiment by hand."""
 SETTLE_S = 0.5
 """By when a screen that was opened has its widgets."""
 HELP_CELLS_MAX = 104
@@ -137,7 +141,7 @@ class Console(App[None]):
 
     TITLE = "kvctl"
     CSS_PATH = "console.tcss"
-    ENABLE_COMMAND_PALETTE = True
+    ENABLE_COMMAND_PALETTE = False  # the console has its own
     BINDINGS: ClassVar[list[BindingType]] = keymap.bindings(keymap.APP_KEYS)
     DEFAULT_MODE = "overview"
 
@@ -159,9 +163,10 @@ class Console(App[None]):
         load; without it the console offers none.
         """
         super().__init__()
-        self.register_theme(NIGHT)
-        self.register_theme(SIXTEEN)
-        self.theme = NIGHT.name
+        for theme in (NIGHT, DAY, SIXTEEN):
+            self.register_theme(theme)
+        chosen = saved_theme()
+        self.theme = chosen if chosen in self.available_themes else NIGHT.name
         for name, page in SCREENS.items():
             self.add_mode(name, partial(page, self))
         self.feed = feed
@@ -218,7 +223,8 @@ class Console(App[None]):
     def on_mount(self) -> None:
         """Set up the keys, and start the feed."""
         self._own_loop = asyncio.get_running_loop()
-        if self.console.color_system == "standard" and not (self.is_headless or self.no_color):
+        has_sixteen = self.console.color_system == "standard" and not self.no_color
+        if has_sixteen and self.theme == NIGHT.name and not self.is_headless:
             self.theme = SIXTEEN.name
         self.delay_update()  # the first page is painted once, when it is complete
         if os.environ.get("SSH_CONNECTION") or os.environ.get("SSH_TTY") or self.is_web:
@@ -377,9 +383,20 @@ class Console(App[None]):
     async def on_event(self, event: events.Event) -> None:
         """Queue keys and pastes, and handle every other event at once."""
         if isinstance(event, events.Key | events.Paste) and not event.is_forwarded:
-            await self._turns.take(event)
+            if not self._type_at_once(event):
+                await self._turns.take(event)
         else:
             await super().on_event(event)
+
+    def _type_at_once(self, event: events.Event) -> bool:
+        """Put a character into the prompt or the palette, unless other keys wait before it. It
+        cannot move the focus, so the next key need not wait for its effects.
+        """
+        line = self.focused if self._turns.is_idle and self._takes_keys() else None
+        if isinstance(line, LineInput) and isinstance(event, events.Key) and event.is_printable:
+            line.replace(event.character or "", *line.selection)
+            return True
+        return False
 
     def _takes_keys(self) -> bool:
         """False while a screen is being built, or the editor reads its value."""
@@ -404,10 +421,6 @@ class Console(App[None]):
                 tell = editor.warn if editor else partial(self.say, tone="bad")
                 tell(f"Nothing was pasted: the text {problem}.")
                 return
-        elif isinstance(event, events.Key) and event.key in ("pageup", "pagedown"):
-            lists = self.screen.query(OptionList)
-            if not all(options.scrollable_content_region for options in lists):
-                return  # Textual's palette fails to turn a page while its list has no room
         await super().on_event(event)
 
     # ---- navigation ------------------------------------------------------------------------
@@ -469,10 +482,13 @@ class Console(App[None]):
             width = min(self.size.width - 6, HELP_CELLS_MAX)
             self.push_screen(TextDialog("Help", help_lines(self.screen, self.screen.NAME, width)))
 
+    @property
+    def _is_viewer(self) -> bool:
+        return self.is_web or (self.state.readonly and self.feed.replay is None)
+
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Return False for keys that would do nothing here. They are neither shown nor listed."""
-        viewer = self.is_web or (self.state.readonly and self.feed.replay is None)
-        if action == "suspend_process" and viewer:
+        if action == "suspend_process" and self._is_viewer:
             return False  # it would hand a shell to the viewer
         if action == "command_palette" and not isinstance(self.screen, Page | TextDialog):
             return False  # a dialog would stay behind, and take the keys when its screen returns
@@ -489,13 +505,13 @@ class Console(App[None]):
     def action_fault(self, kind: str) -> None:
         """Inject a fault into the marked node."""
         node = self.screen.marked_node if isinstance(self.screen, Page) else ""
-        others = ",".join(row.id for row in self.view.rows if row.id != node)
+        others = ",".join(row.id for row in self.view.sorted_rows if row.id != node)
         if not node:
             self.say("no node is marked", "warn")
         elif kind != PARTITION:
             self.act(Action(("fault", kind, node)))
         elif others:
-            self.act(Action(("fault", kind, node, others)))
+            self.act(Action(("fault", kind, node, others, "--for", ISOLATED_FOR)))
         else:
             self.say(f"{node} is the only node, so there is none to isolate it from", "warn")
 
@@ -532,22 +548,45 @@ class Console(App[None]):
             self.copy_to_clipboard(subject.line)
             self.say(f"copied: {subject.line}", "accent")
 
-    def get_system_commands(self, screen: Screen[object]) -> Iterable[SystemCommand]:
-        """List all screens and the actions of this page, for the palette."""
+    def action_command_palette(self) -> None:
+        """Open the palette."""
+        self._offer("Screens and actions", [*self._palette_entries(self.screen)])
+
+    def _offer(self, title: str, entries: list[Entry]) -> None:
+        def run(entry: Entry | None) -> None:
+            if entry is not None:
+                self.call_later(entry.run)
+
+        self.push_screen(Palette(title, entries), run)
+
+    def choose_theme(self, name: str) -> None:
+        """Use a theme, and keep it unless the user is a viewer, who may write no file."""
+        self.theme = name
+        if not self._is_viewer:
+            try:
+                save_theme(name)
+            except (OSError, NoHome) as error:
+                self.say(f"the theme cannot be kept for the next start: {error}", "warn")
+
+    def _palette_entries(self, screen: Screen[object]) -> Iterable[Entry]:
+        """List all screens, the themes, and the actions of this page."""
         listed = {"command_palette"}
         for tab in keymap.SCREEN_TABS:
             listed.add(f"go('{tab.name}')")
             title = f"{tab.shown_as} {tab.name}".strip().capitalize() + f" ({tab.number})"
-            yield SystemCommand(title, tab.about, partial(self.action_go, tab.name))
+            yield Entry(title, tab.about, partial(self.action_go, tab.name))
+        word, other = ("Light", DAY) if self.current_theme.dark else ("Dark", NIGHT)
+        yield Entry(f"{word} theme", "the choice is kept", partial(self.choose_theme, other.name))
+        themes = [
+            Entry(name, "", partial(self.choose_theme, name)) for name in self.available_themes
+        ]
+        yield Entry("Theme", "choose among all themes", partial(self._offer, "Themes", themes))
         for active in screen.active_bindings.values():
             binding = active.binding
             ours = binding.id and active.enabled and active.node in (screen, self)
             if ours and binding.action not in listed:
                 title = f"{binding.description} ({self.get_key_display(binding)})"
-                yield SystemCommand(title, binding.tooltip, partial(self.simulate_key, binding.key))
-        for command in super().get_system_commands(screen):
-            if command.title == "Theme":
-                yield command
+                yield Entry(title, binding.tooltip, partial(self.simulate_key, binding.key))
 
     def command(self, text: str) -> None:
         """Run what the user typed after a colon: a screen, a key or node to open, or a kvctl

@@ -21,6 +21,8 @@ from kvctl.console.model.view import ClusterView
 
 WAIT_S = 1.0
 """How long kvctl may take to name what can follow. What is named later is not offered."""
+COMPLETE_BELOW = 50
+"""kvctl names at most so many keys, so a list of this length may lack some."""
 LINES_MAX = 200
 """So many lines are remembered."""
 OWN_WORDS = (
@@ -78,6 +80,14 @@ def typed(line: str) -> Typed:
     return Typed(before, line[start:], start)
 
 
+def narrows(earlier: Typed, line: Typed) -> bool:
+    """Whether a line only adds letters or digits to the last word of an earlier one. Punctuation can
+    begin an option or a value, which have other offers.
+    """
+    is_longer = earlier.before == line.before and line.word.startswith(earlier.word)
+    return is_longer and line.word[len(earlier.word) :].isalnum()
+
+
 def own_offers(line: Typed, view: ClusterView) -> list[Offer]:
     """Return what the console itself knows: screens, nodes and faults."""
     before, word = line.before, line.word
@@ -87,7 +97,7 @@ def own_offers(line: Typed, view: ClusterView) -> list[Offer]:
     elif before == ("fault", "heal"):
         found = [Offer(fault.id, f"{fault.kind} {fault.target}") for fault in view.faults]
     elif before == ("node",) or (len(before) > 1 and before[0] in OF_NODES):
-        found = [Offer(row.id, row.state) for row in view.rows]
+        found = [Offer(row.id, row.state) for row in view.sorted_rows]
     else:
         found = []
     return [offer for offer in found if offer.text.startswith(word)]
@@ -113,16 +123,38 @@ class Completer:
     def __init__(self, view: Callable[[], ClusterView], commands: Commands | None = None) -> None:
         self._view, self._commands = view, commands
         self._lines: list[str] = []
+        self._answer: tuple[Typed, Sequence[Offer]] | None = None
+        """The last line that kvctl was asked about, and all that it offers there."""
+
+    def forget_offers(self) -> None:
+        """Ask kvctl again next time: keys and nodes come and go."""
+        self._answer = None
+
+    def known_offers(self, line: str) -> list[Offer] | None:
+        """Return what can follow, if that is known without asking kvctl: a word that grows only
+        narrows the offers.
+        """
+        parts = typed(line)
+        if self._commands is None:
+            return self._with_own(parts, ())
+        if self._answer is None or not narrows(self._answer[0], parts):
+            return None
+        return self._with_own(parts, [o for o in self._answer[1] if o.text.startswith(parts.word)])
 
     async def offers(self, line: str) -> list[Offer]:
         """Return what can follow in this line."""
         parts = typed(line)
-        found = own_offers(parts, self._view())
+        found: Sequence[Offer] = ()
         if self._commands is not None:
             asked = asyncio.to_thread(self._commands, parts.before, parts.word)
             # The first call reads all commands, which may take longer; the next one has them.
             with suppress(TimeoutError):
-                found += await asyncio.wait_for(asked, WAIT_S)
+                found = await asyncio.wait_for(asked, WAIT_S)
+                self._answer = (parts, found) if len(found) < COMPLETE_BELOW else None
+        return self._with_own(parts, found)
+
+    def _with_own(self, parts: Typed, offers: Sequence[Offer]) -> list[Offer]:
+        found = [*own_offers(parts, self._view()), *offers]
         return list({offer.text: offer for offer in reversed(found)}.values())[::-1]
 
     def remember(self, line: str) -> None:

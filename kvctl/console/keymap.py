@@ -72,6 +72,7 @@ SCREEN_TABS = (
     ScreenTab("0", "plan", "add, remove or replace nodes, and watch the transfers"),
     ScreenTab("A", "activity", "hot keys, slow requests, clients, and the largest keys"),
     ScreenTab("Q", "queues", "the lists and streams in use, and whether they drain"),
+    ScreenTab("p", "play", "play with one key: siblings, stale reads, quorums", is_main=True),
 )
 
 FAULT_KEYS = (
@@ -88,7 +89,7 @@ FAULT_KEYS = (
         keys="I",
         action="fault('partition')",
         label="Isolate",
-        about="cut the network between the marked node and all others, after a confirmation",
+        about="cut the network between the marked node and all others for 5 minutes, after a confirmation",
         show=True,
     ),
     Key(
@@ -497,7 +498,7 @@ CHANGING = frozenset(
     (
         "act", "cancel", "clear", "commit", "delete", "deliver", "drop", "heal", "heal_all", "merge",
         "new", "order", "put", "repair", "stage", "throttle", "traffic", "edit", "expire",
-        "rename", "undo", "fault",
+        "rename", "undo", "fault", "write", "read",
     )
 )  # fmt: skip
 """The actions that change the cluster. A read-only console has no keys for them."""

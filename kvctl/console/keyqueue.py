@@ -54,6 +54,11 @@ class KeyQueue:
         self._turn = 0
         self._limit: Timer | None = None
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether every key so far has had its effects."""
+        return not self._busy
+
     async def take(self, key: events.Event) -> None:
         """Deliver a key now, or when its turn comes."""
         self._waiting.append(key)

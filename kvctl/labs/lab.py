@@ -37,7 +37,7 @@ LETTERS = "abcdef"
 """The names of the choices of a step."""
 SCREENS = (
     "overview", "ring", "nodes", "hints", "repair", "faults", "events", "plots", "keys", "plan",
-    "activity", "queues", "gossip", "vnodes", "databases", "largest", "compare",
+    "activity", "queues", "play", "gossip", "vnodes", "databases", "largest", "compare",
 )  # fmt: skip
 """The screens that a step can open by their names alone."""
 SCREENS_OF = ("key", "node")

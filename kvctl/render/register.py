@@ -56,7 +56,7 @@ def _ballots(register: m.RegisterState) -> list[Dot]:
 
 
 def register_lines(
-    register: m.RegisterState | None, names: DotNames | None = None
+    register: m.RegisterState | None, names: DotNames | None = None, *, dated: bool = True
 ) -> Iterator[str]:
     """What an owner promised and accepted, for people. `names` are those of all owners' ballots."""
     if register is None:
@@ -64,9 +64,9 @@ def register_lines(
     names = names or BallotNames(_ballots(register))
     version = _accepted(register)
     if version is not None:
-        yield f"    accepted under {_ballot(register.accepted, names)}  {_value(version)}"
+        yield f"    accepted under {_ballot(register.accepted, names, dated)}  {_value(version)}"
     if version is None or register.promised != register.accepted:
-        yield f"    promised {_ballot(register.promised, names)}"
+        yield f"    promised {_ballot(register.promised, names, dated)}"
 
 
 def is_register(told: m.Explained) -> bool:
@@ -113,8 +113,9 @@ def _accepted(register: m.RegisterState | None) -> Version | None:
     return record[0] if len(record) == 1 else None
 
 
-def _ballot(ballot: Ballot, names: DotNames) -> str:
-    return f"ballot {names[ballot.by, ballot.time]}  {utc(time_to_wall(ballot.time))}"
+def _ballot(ballot: Ballot, names: DotNames, dated: bool) -> str:
+    name = f"ballot {names[ballot.by, ballot.time]}"
+    return f"{name}  {utc(time_to_wall(ballot.time))}" if dated else name
 
 
 def _value(version: Version) -> str:

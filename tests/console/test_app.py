@@ -378,8 +378,12 @@ async def test_faults_are_healed_from_every_screen() -> None:
 
 
 def test_a_letter_means_one_thing_on_all_screens() -> None:
-    """Whoever has learned a key on one page can rely on it on the others."""
-    pages = (*SCREENS.values(), NodePage, PartitionPage, KeyPage, Console, KeyTable, Pane, Cells)
+    """Whoever has learned a key on one page can rely on it on the others. The screen `play` has
+    letters of its own, which it shows, and hides none of the whole console.
+    """
+    assert not {b.key for b in SCREENS["play"].BINDINGS} & {b.key for b in Console.BINDINGS}
+    screens = [page for name, page in SCREENS.items() if name != "play"]
+    pages = (*screens, NodePage, PartitionPage, KeyPage, Console, KeyTable, Pane, Cells)
     meanings: dict[str, set[str]] = {}
     for page in pages:
         for binding in vars(page).get("BINDINGS", ()):

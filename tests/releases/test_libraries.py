@@ -28,6 +28,7 @@ PRIVATE = {
         "textual.drivers.linux_driver": ("_disable_mouse_support",),
         "textual.message_pump": ("_parent",),
         "textual.screen": ("_compositor", "_compositor_refresh", "_css_update_count"),
+        "textual.widgets._input": ("_suggestion",),
     },
     "textual-serve": {"textual_serve.server": ("_make_app",)},
 }

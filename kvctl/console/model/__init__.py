@@ -13,5 +13,6 @@ feeds.py       where views come from: a running cluster or a recording
 recording.py   writes samples to a file and reads them back
 replay.py      plays a recording
 asker.py       single requests to the cluster, for pages that need more than the view holds
+cart.py        the key of the screen `play`, and the requests of its writers
 writes.py      the confirmed writes of the data browser, and the one to undo
 """

@@ -26,6 +26,7 @@ from kvctl.facts.health import DOWN, UP, Held, held, sights
 from kvctl.facts.quorums import Quorums, quorums_of
 from kvctl.facts.roots import DIFFERING, EQUAL, UNKNOWN
 from kvctl.facts.shape import settled
+from kvctl.output import natural_key
 from kvctl.render.faults import Listed, of_nodes
 from kvctl.render.merkle import keys_covered
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
@@ -191,6 +192,11 @@ class ClusterView(Struct, frozen=True, kw_only=True):
     def problem(self) -> str:
         """Why nothing can be seen now; empty when something can."""
         return self.sample.problem
+
+    @property
+    def sorted_rows(self) -> list[NodeRow]:
+        """The nodes as people count them: n2 before n10. `rows` has the order of the ring."""
+        return sorted(self.rows, key=lambda row: natural_key(row.id))
 
     def row(self, node: str) -> NodeRow | None:
         """Find the row of a node."""

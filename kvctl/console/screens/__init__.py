@@ -12,6 +12,7 @@ keys.py        the data browser; `key.py` for one, `item.py` for an item of a ta
 plan.py        changes of members
 activity.py    hot keys, slow requests and clients; the largest keys
 queues.py      lists and streams in use
+play.py        two writers and one key
 gossip.py      how news spreads; it has no number, like the next ones
 evidence.py    a finding of the diagnosis, with its plots
 compare.py     the nodes side by side, and their links
@@ -34,6 +35,7 @@ from kvctl.console.screens.keys import Keys
 from kvctl.console.screens.nodes import Nodes
 from kvctl.console.screens.overview import Overview
 from kvctl.console.screens.plan import PlanScreen
+from kvctl.console.screens.play import Play
 from kvctl.console.screens.plots import Plots
 from kvctl.console.screens.queues import QueuesScreen
 from kvctl.console.screens.repair import Repair
@@ -55,6 +57,7 @@ SCREENS: dict[str, type[Page]] = {
         PlanScreen,
         ActivityScreen,
         QueuesScreen,
+        Play,
     )
 }
 SUBPAGES: dict[str, type[Page]] = {

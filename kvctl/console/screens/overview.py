@@ -42,7 +42,7 @@ from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.plot import Plot, Series, picture_of
 from kvctl.console.widgets.table import Column, KeyTable
 from kvctl.console.widgets.tones import Cell, Line, clean
-from kvctl.output import natural_key, show
+from kvctl.output import show
 from kvctl.render.merkle import counted
 
 WRONG, EARLIER = "What is wrong, and when it ends", "Earlier incidents; nothing is wrong now"
@@ -213,7 +213,7 @@ class Overview(Page):
 
     def _show_healing(self, view: ClusterView) -> None:
         hints, merkle = self.query_one("#handoff", Text), self.query_one("#merkle", Text)
-        advice = self._advice(traffic="starts traffic", kill_marked="kills a node")
+        advice = self._advice(traffic="toggles traffic", kill_marked="kills a node")
         hints.entitle(healing.handoff_title(view))
         hints.show(healing.handoff_lines(view, *hints.size, advice))
         advice = self._advice(lose_writes="loses writes for the trees to find")
@@ -236,11 +236,18 @@ class Overview(Page):
         summary = counted(len(past), "earlier incident")
         names = "; ".join(f"{trouble.what}, {trouble.heals}" for trouble in past)
         key = self.board.key_for("earlier_incidents")
+        invitation = (
+            f" · {self.board.key_for('go_play')} plays with one key: siblings, stale reads, quorums"
+        )
+        if self.board.state.readonly:
+            invitation = ""
         if rows and past:
             rows.append(table.Row(PAST, (NOTE, summary, names, f"over; {key} lists them")))
         listed = self.query_one("#troubles", KeyTable)
         listed.set_empty(
-            f"nothing is wrong now; {key} lists {summary}: {names}" if past else "nothing is wrong"
+            f"nothing is wrong now; {key} lists {summary}: {names}"
+            if past
+            else f"nothing is wrong{invitation}"
         )
         listed.show(rows)
         title = EARLIER if rows and all(trouble.is_over for trouble in troubles) else WRONG
@@ -359,7 +366,7 @@ def fault_text(row: NodeRow) -> str:
 
 def worst_first(view: ClusterView) -> list[NodeRow]:
     """Return the nodes with a trouble first, and otherwise by their names."""
-    return sorted(view.rows, key=lambda row: (not row.troubled, natural_key(row.id)))
+    return sorted(view.sorted_rows, key=lambda row: not row.troubled)
 
 
 def node_row(row: NodeRow, name: Cell) -> table.Row:

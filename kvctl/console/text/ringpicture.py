@@ -315,7 +315,7 @@ def _badges(
 ) -> None:
     """Name the nodes. With `notes` there are no cards, and the most urgent fact is below each name."""
     room = circle.inner * 4 / max(1, len(circle.nodes))
-    roles = {stop.node: stop.words for stop in notes or ()}
+    roles = {stop.node: stop.words for stop in notes or () if not style.bare}
     for node in sorted(circle.nodes, key=lambda node: node == scene.marked):  # that one on top
         pointer = "▸" if node == scene.marked else ""
         at, (state, tone) = circle.place_of(node), scene.state(node)

@@ -104,6 +104,15 @@ WORDS: Mapping[str, Mapping[str, str]] = {
         "RACK": "nodes that may fail together. It is set when a node starts.",
         "lane": "one copy of each partition. A bright cell moves; the dim ones stay where they are.",
     },
+    "play": {
+        "N, R, W": "the key has N owners. A read waits for R nodes, and a write for W.",
+        "AP, CP": "in a network partition, mode eventual stays available, while modes quorum and "
+        "strong stay consistent: they refuse on a side without a majority of the owners.",
+        "sloppy quorum": "in mode eventual a fallback stands in for an owner, and keeps a hint.",
+        "STALE": "the read lacks an item whose write had been acknowledged.",
+        "SIBLINGS": "values whose writers had not seen each other's. A merge writes their union.",
+        "vector clock": "[Sx, 2] is the second write that the first coordinator made of this key.",
+    },
     "queues": {
         "QUEUE": "a list or stream that was written lately, or that a client waits for.",
         "DB": "its database.",

@@ -5,6 +5,7 @@ table.py         a table whose cursor follows its row
 grid.py          the partitions as cells
 drawing.py       the ring as a circle
 plot.py          a plot over time
+palette.py     finds a screen, an action or a theme
 pane.py          lines of text, with or without scrolling
 dialogs.py       confirmations, forms and texts over a page
 orderform.py     a form that puts a command together; `choice.py` is its list of words

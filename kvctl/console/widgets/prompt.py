@@ -12,8 +12,10 @@ from typing import ClassVar
 
 from textual import events, work
 from textual.binding import BindingType
+from textual.geometry import Size
+from textual.message import Message
+from textual.reactive import Reactive
 from textual.strip import Strip
-from textual.suggester import Suggester
 from textual.widgets import Input
 
 from kvctl.console.completion import Completer, Offer, completed, typed
@@ -63,34 +65,45 @@ class Offers(Toned):
         return first
 
 
-class _Ghost(Suggester):
-    """Suggests the rest of the line, in grey: the newest earlier line, or else the first offer."""
+class LineInput(Input, Toned):
+    """An input of a fixed size, in which a character costs neither a layout nor new styles."""
 
-    def __init__(self, prompt: Prompt) -> None:
-        super().__init__(use_cache=False, case_sensitive=True)
-        self._prompt = prompt
+    virtual_size = Reactive(Size(0, 0), layout=False, repaint=False)
 
-    async def get_suggestion(self, value: str) -> str | None:
-        """Return the whole line."""
-        return await self._prompt.suggested(value)
+    def __init__(self, placeholder: str = "", id: str | None = None) -> None:
+        super().__init__(placeholder=placeholder, id=id, compact=True, validate_on=())
+        self.cursor_blink = False
+
+    def render_line(self, y: int) -> Strip:
+        """Draw text that is being typed at its end. Textual draws the rarer states."""
+        text, width = self.value, self.size.width
+        is_at_end = self.selection == (len(text), len(text))
+        if y or not (is_at_end and self.has_focus and 0 < width_of(text) < width) or self.scroll_x:
+            return super().render_line(y)
+        rest = self._suggestion[len(text) :] or " "
+        return self.painted_line((text, (rest[0], "ground on plain"), (rest[1:], "dim")), width)
 
 
-class Prompt(Input):
+class Prompt(LineInput):
     """The input line for commands and filters. It is hidden until the user opens it."""
 
     BINDINGS: ClassVar[list[BindingType]] = bindings(PROMPT_KEYS)
 
     def __init__(self, completer: Completer) -> None:
-        super().__init__(id="prompt", compact=True)
+        super().__init__(id="prompt")
         self.kind = ""
         self._completer = completer
-        self.suggester = _Ghost(self)
         self._steps = 0
         """How many lines the user has gone back."""
         self._draft = ""
         """What was typed before the user went back."""
         self._turn: tuple[str, list[Offer], int] | None = None
         """The line, the offers and the place of the last one, while tab goes through them."""
+
+    def check_message_enabled(self, message: Message) -> bool:
+        """Only a filter has an effect while it is typed."""
+        is_unused = isinstance(message, Input.Changed) and self.kind != FILTER
+        return not is_unused and super().check_message_enabled(message)
 
     def check_consume_key(self, key: str, character: str | None) -> bool:
         """Return whether a key is typed. Textual does not know that the slash is a character, and
@@ -105,6 +118,7 @@ class Prompt(Input):
         self.placeholder = hint
         self.screen.add_class(f"asks-{kind}")
         self.focus()
+        self._completer.forget_offers()
         self._look_up()
 
     def end(self) -> None:
@@ -119,25 +133,36 @@ class Prompt(Input):
         if self.kind and self.app.app_focus and self.screen.focused not in (self, None):
             self.end()
 
-    def on_input_changed(self) -> None:
-        """Show what can follow."""
+    def watch_value(self) -> None:
+        """Show what can follow, in the same frame as the character."""
         self._look_up()
 
-    async def suggested(self, line: str) -> str | None:
-        """Return a whole line that begins like this one."""
-        if self.kind != COMMAND:
-            return None
-        earlier = self._completer.begun(line)
-        if earlier is not None or not line.strip():
-            return earlier
-        offers = await self._completer.offers(line)
-        return line[: typed(line).start] + offers[0].text if offers else None
-
-    @work(exclusive=True, group="offers")
-    async def _look_up(self) -> None:
+    def _look_up(self) -> None:
         if self.kind == COMMAND and (self._turn is None or self._turned() != self.value):
             self._turn = None
-            self._shown(await self._completer.offers(self.value))
+            offers = self._completer.known_offers(self.value)
+            if offers is None:
+                self._ask_for_offers(self.value)
+            else:
+                self._suggest(offers)
+
+    @work(exclusive=True, group="offers")
+    async def _ask_for_offers(self, line: str) -> None:
+        offers = await self._completer.offers(line)
+        if (self.kind, self.value, self._turn) == (COMMAND, line, None):
+            self._suggest(offers)
+
+    def _suggest(self, offers: Sequence[Offer]) -> None:
+        """List the offers, and show the rest of the line in grey: that of the newest earlier line, or
+        else the first offer.
+        """
+        line = self.value
+        self._shown(offers)
+        whole = self._completer.begun(line)
+        if whole is None and offers and line.strip():
+            whole = line[: typed(line).start] + offers[0].text
+        if whole is not None:
+            self._suggestion = whole
 
     def _shown(self, offers: Sequence[Offer], chosen: int = -1) -> None:
         if (

@@ -10,16 +10,24 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from functools import cached_property
 from textwrap import wrap
-from typing import TypeAlias
+from typing import Self, TypeAlias
 
 from rich.cells import cell_len, set_cell_size
 from rich.segment import Segment
 from rich.style import Style
 from textual.color import Color
+from textual.geometry import Region
 from textual.strip import Strip
 from textual.widget import Widget
 
-from kvctl.console.themes import DARK_GREY, DARK_NODE_COLOURS, GREY, NODE_COLOURS, SIXTEEN
+from kvctl.console.themes import (
+    DARK_GREY,
+    DARK_NODE_COLOURS,
+    GREY,
+    NODE_COLOURS,
+    NODE_COLOURS_ON_LIGHT,
+    SIXTEEN,
+)
 from kvctl.output import escape
 
 Span: TypeAlias = tuple[str, str]
@@ -32,7 +40,7 @@ FAULT, ONE, TWO, THREE = "fault", "one", "two", "three"
 """Tones of plots: the time of a fault, and up to three series."""
 TONES = (GOOD, WARN, BAD, DIM, HEAD, ACCENT, PLAIN, FAULT, ONE, TWO, THREE)
 COLOURS = tuple(NODE_COLOURS)
-"""The tones of nodes. They are the same in every theme, and stand out on dark and light grounds."""
+"""The tones of nodes. A light theme draws them darker."""
 INK = "#0f1419"
 """Text on the colour of a node."""
 MIXED = {"faint": "plain/35", "red": "bad/100"}
@@ -137,16 +145,32 @@ class Toned(Widget):
     """
 
     _styles_of: dict[str, Style] | None = None
+    _rendered: tuple[object, list[Strip]] | None = None
 
     def notify_style_update(self) -> None:
         """Forget the styles after a change of theme."""
         super().notify_style_update()
         self._styles_of = None
+        self._rendered = None
         self._painted_of.clear()
 
     @cached_property
     def _painted_of(self) -> dict[str, Style]:
         return {}
+
+    def refresh(self, *regions: Region, **options: bool) -> Self:
+        """Forget the rendered lines."""
+        self._rendered = None
+        return super().refresh(*regions, **options)
+
+    def render_lines(self, crop: Region) -> list[Strip]:
+        """Keep the lines until the next refresh. Whenever one widget changes, Textual asks its
+        neighbours for theirs too, and computes their styles again.
+        """
+        shape = crop, self.outer_size
+        if self._rendered is None or self._rendered[0] != shape:
+            self._rendered = shape, super().render_lines(crop)
+        return self._rendered[1]
 
     def tone(self, name: str) -> Style:
         """Return the style of a tone."""
@@ -165,7 +189,7 @@ class Toned(Widget):
             front, _, back = name.partition(" on ")
             return Style(
                 color=INK
-                if front == "ground" and back in COLOURS
+                if front == "ground" and back in COLOURS and self.app.current_theme.dark
                 else self._mixed(front).rich_color,
                 bgcolor=self._mixed(back).rich_color if back else None,
                 bold=front == "ground" or None,
@@ -187,13 +211,14 @@ class Toned(Widget):
         base, _, percent = MIXED.get(name, name).partition("/")
         if base == "ground":
             return ground
+        is_dark = self.app.current_theme.dark
         if base in COLOURS:
-            colour = Color.parse(base)
+            colour = Color.parse(base if is_dark else NODE_COLOURS_ON_LIGHT[COLOURS.index(base)])
         else:
             colour = ground + self.screen.get_component_styles(f"tone--{base}").color
         strength = int(percent or 100)
         rounded = self.app.console.color_system == "256" and not self.app.is_headless
-        if rounded and base in COLOURS and strength < 50:
+        if rounded and is_dark and base in COLOURS and strength < 50:
             return Color.parse(DARK_NODE_COLOURS[COLOURS.index(base)])
         if not self.few_colours:
             return ground.blend(colour, strength / 100)
