@@ -233,7 +233,8 @@ class Console(App[None]):
             own = keymap.read_keymap(home() / "keys.toml", self.key_ids())
             self.set_keymap(own)
             taken = {key for keys in own.values() for key in keys.split(",")}
-            self._keys |= {key.id: "" for key in keymap.FAULT_KEYS if key.keys in taken} | own
+            lost = {key.id: "" for key in keymap.FAULT_KEYS if key.keys in taken}
+            self._keys |= lost | own
         except Invalid as error:
             self.say(error.message, "bad")
         self.feed.start(self.take_view)

@@ -44,7 +44,7 @@ def fault_kinds(nodes: Sequence[str], scenarios: Mapping[str, str]) -> dict[str,
     kinds = {kind: Kind(about, (node, lasts)) for kind, about in PROCESSES.items()}
     kinds["restart"] = Kind("Stops the node in order, and starts it again.", (node,))
     kinds[PARTITION] = Kind(
-        "Cuts the network between the marked nodes and all others. Clients reach both sides.",
+        "A network partition between the marked nodes and all others. Clients reach both sides.",
         (side, lasts),
     )
     kinds["delay"] = Kind(

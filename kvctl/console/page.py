@@ -29,7 +29,7 @@ from kvctl.console.widgets.prompt import COMMAND, FILTER, Offers, Prompt
 from kvctl.console.widgets.screennames import ScreenNames
 from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.toast import Toast
-from kvctl.console.widgets.tones import TONE_CLASSES
+from kvctl.console.widgets.tones import TONE_CLASSES, Cached
 
 COMMAND_HINT = "name of a screen, or any kvctl command; tab completes, up brings back"
 WIDTHS = [(0, "-tiny"), (60, "-narrow"), (110, "-wide")]
@@ -37,7 +37,7 @@ HEIGHTS = [(0, "-low"), (20, "-short"), (30, "-tall")]
 """The classes of a page, each with the size from which the page has it."""
 
 
-class Page(Screen[None]):
+class Page(Screen[None], Cached):
     """One full screen of the console."""
 
     NAME: ClassVar[str] = ""

@@ -15,9 +15,9 @@ from kvctl.console.model.asker import Answer, Asker
 from kvctl.console.model.progress import exchanges_left, repair_progress
 from kvctl.console.model.sample import Sample
 from kvctl.console.model.view import ClusterView, advance
-from kvctl.console.screens.overview import state_cell
 from kvctl.console.text.bands import fair_sample
 from kvctl.console.text.exchanges import exchange_lines, progress_line, refill_lines
+from kvctl.console.text.nodetable import state_cell
 from kvctl.console.text.ringpicture import RingStyle, ring_lines
 from kvctl.console.text.ringscene import RingScene, way_line
 from kvctl.console.text.values import attributes_text

@@ -9,8 +9,8 @@ import msgspec
 from kvctl.console.model.sample import GONE, NodeProcess, Sample, cluster_report, nonsense
 from kvctl.console.model.troubles import CRITICAL, DEGRADED, availability_of, troubles_of
 from kvctl.console.model.view import ClusterView, advance
-from kvctl.console.screens.nodes import COLUMNS, row_of
 from kvctl.console.text.facts import fact_lines
+from kvctl.console.text.nodetable import FULL, node_rows
 from kvctl.facts.health import DOWN, UP
 from kvctl.facts.rules import Finding, findings
 from kvctl.render.faults import ACTIVE, Listed
@@ -257,8 +257,11 @@ def test_clients_at_the_front_doors_are_told_where_there_are_any() -> None:
     """The nodes screen has their columns only then."""
     door = DoorView("redis", "127.0.0.1:8001", 2, 900, 40.0)
     view = seen(look(report(N1, doors=(door,)), report(N2), report(N3)))
-    titles = [column.title for column in COLUMNS]
-    cells = [dict(zip(titles, row_of(view, i, "", WALL).cells, strict=True)) for i in (0, 1)]
+    titles = [column.title for column in FULL.columns]
+    cells = [
+        dict(zip(titles, row.cells, strict=True))
+        for row in node_rows(FULL, view, WALL, colour=True)[:2]
+    ]
     assert [(row["CLIENTS"], row["COMMANDS/S"]) for row in cells] == [("2", "40"), ("", "")]
     told = "".join(str(line) for line in fact_lines(view.rows[0], WALL, 200))
     assert "127.0.0.1:8001, 2 clients, 40 commands/s" in told

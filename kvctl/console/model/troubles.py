@@ -18,11 +18,12 @@ from msgspec.structs import replace
 
 from kvctl.console.model.history import clock_offset_ms
 from kvctl.console.model.sample import GONE, HELD, cluster_report
-from kvctl.console.model.view import ClusterView, NodeRow
+from kvctl.console.model.view import ClusterView, NodeRow, fault_name
 from kvctl.facts.differences import known
 from kvctl.facts.health import DOWN, SUSPECT, Held, span
 from kvctl.facts.quorums import Quorums, side_text
 from kvctl.facts.rules import FAIL, OK, Finding, findings
+from kvctl.output import natural_key
 from kvctl.render.faults import Listed
 from kvnode.protocol import faults as inside
 from kvnode.protocol.reports import NodeReport
@@ -246,7 +247,7 @@ def _sides(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
     cuts = [fault for fault in view.faults if fault.kind == inside.PARTITION]
     if cuts:
         last = max(cuts, key=lambda fault: fault.expires or 0)
-        why = f"fault {', '.join(fault.id for fault in cuts)}: {inside.PARTITION}"
+        why = f"fault {', '.join(fault.id for fault in cuts)}: {fault_name(inside.PARTITION)}"
         heals = end_text(last, now_ms)
         command = ("fault", "heal", cuts[0].id if len(cuts) == 1 else "--all")
     yield Trouble(
@@ -267,7 +268,7 @@ def _current_reports(view: ClusterView) -> list[NodeReport]:
 
 
 def _members(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
-    for row in view.rows:
+    for row in view.sorted_rows:
         if _is_away(row):
             yield _away(row, now_ms)
 
@@ -279,7 +280,7 @@ def _away(row: NodeRow, now_ms: int) -> Trouble:
     command: tuple[str, ...] = ()
     why = _silence(row, now_ms)
     if fault is not None:
-        why = f"fault {fault.id}: {fault.kind}; {why}"
+        why = f"fault {fault.id}: {fault_name(fault.kind)}; {why}"
         heals, command = end_text(fault, now_ms), ("fault", "heal", fault.id)
     elif gone:
         heals, command = "when you start it", ("node", "start", row.id)
@@ -329,7 +330,7 @@ def _faults(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
         yield Trouble(
             key=f"fault {fault.id}",
             level=DEGRADED if fault.kind == inside.PARTITION else NOTE,
-            what=f"{fault.kind} {fault.target}{value}",
+            what=f"{fault_name(fault.kind)} {fault.target}{value}",
             why=f"fault {fault.id} is {fault.state}",
             heals=end_text(fault, now_ms),
             command=("fault", "heal", fault.id),
@@ -344,7 +345,7 @@ def _hints(view: ClusterView) -> Iterator[Trouble]:
     """For each owner, the hints that wait for it. In a split there may be some for every node: they
     are one trouble then.
     """
-    owners = sorted({held.hints.owner for held in view.hints})
+    owners = sorted({held.hints.owner for held in view.hints}, key=natural_key)
     together = len(owners) > HINT_OWNERS_MAX
     for group in [owners] if together else [[owner] for owner in owners]:
         stored = [held for held in view.hints if held.hints.owner in group]

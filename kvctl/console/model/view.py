@@ -208,6 +208,11 @@ class ClusterView(Struct, frozen=True, kw_only=True):
         return self.points[-1] if self.points else Point(0)
 
 
+def fault_name(kind: str) -> str:
+    """The kind of a fault, for people: a partition alone is a part of the ring."""
+    return "network partition" if kind == "partition" else kind
+
+
 def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView:
     """Make the view after one more sample. `ring` is the sample's ring, or None to keep the last
     one.
@@ -219,7 +224,9 @@ def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView
     report = cluster_report(ring, sample)
     faults = (*sample.faults, *_inside(sample))
     quorums = quorums_of(ring, sample.reports)
-    hints = tuple(held(report))
+    hints = tuple(
+        sorted(held(report), key=lambda h: (natural_key(h.holder), natural_key(h.hints.owner)))
+    )
     kept = dict(view.last_reports) | {
         r.id: LastReport(r, sample.at_ms) for r in sample.reports if r is not None
     }

@@ -18,21 +18,27 @@ from kvctl.console.model.view import ClusterView
 from kvctl.console.page import Page
 from kvctl.console.text.events import LEVEL_TONES
 from kvctl.console.text.figures import clock
-from kvctl.console.widgets import table
 from kvctl.console.widgets.dialogs import TextDialog, fact_table
+from kvctl.console.widgets.fields import Field, Fields, toned
 from kvctl.console.widgets.pane import Text
-from kvctl.console.widgets.table import Column, KeyTable
+from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import Line
 from kvctl.facts.happenings import Happening, happening, happenings
 from kvctl.output import show, utc
 from kvnode.protocol.requests import Event
 
 SHOWN_MAX = 1_000
-COLUMNS = (
-    Column("AT"),
-    Column("KIND", most=12),
-    Column("EVENT", flex=True),
-    Column("SEEN BY", most=20, rank=1),
+FIELDS = Fields[Happening](
+    Field("AT", lambda h: h.at_ms, toned(clock, "dim")),
+    Field("KIND", lambda h: (h.kind, "accent"), most=12),
+    Field("EVENT", lambda h: (h.text, LEVEL_TONES.get(h.level, "plain")), flex=True),
+    Field(
+        "SEEN BY",
+        lambda h: (",".join(map(show, h.told_by)), "dim"),
+        order=lambda h: len(h.told_by),
+        most=20,
+        rank=1,
+    ),
 )
 ACTS = (
     Key(
@@ -55,7 +61,7 @@ class Events(Page):
 
     def body(self) -> Iterable[Widget]:
         """The table, and what each node reported of the selected event."""
-        yield KeyTable(COLUMNS, id="all-events", empty="no events yet", opens="details")
+        yield KeyTable(FIELDS.columns, id="all-events", empty="no events yet", opens="details")
         yield Text(id="event", classes="frame")
 
     def on_mount(self) -> None:
@@ -71,7 +77,7 @@ class Events(Page):
         self._shown = {f"{one.at_ms} {one.told_by[0]} {one.text}": one for one in facts}
         shown = self.query_one("#all-events", KeyTable)
         shown.border_title = "Events" + ("  following" if self.following else "")
-        shown.show([row_of(key, one) for key, one in self._shown.items()])
+        shown.show([FIELDS.row(key, one) for key, one in self._shown.items()])
         if self.following:
             shown.action_end(1)
         self._show_selected()
@@ -126,17 +132,3 @@ def report_line(event: Event) -> Line:
     """Return an event in the words of the node that reported it."""
     at = (utc(event.wall_ms) or "-").partition("T")[2]
     return ((f"{at}  ", "dim"), (f"{show(event.node)}  ", "head"), event.text)
-
-
-def row_of(key: str, one: Happening) -> table.Row:
-    """Return the table row of a fact."""
-    return table.Row(
-        key,
-        (
-            (clock(one.at_ms), "dim"),
-            (one.kind, "accent"),
-            (one.text, LEVEL_TONES.get(one.level, "plain")),
-            (",".join(map(show, one.told_by)), "dim"),
-        ),
-        (one.at_ms, one.kind, one.text, len(one.told_by)),
-    )

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from textwrap import wrap
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 from textual import work
 from textual.binding import BindingType
@@ -18,37 +18,45 @@ from textual.widget import Widget
 from kvctl.console.actions import Action
 from kvctl.console.keymap import Key, bindings
 from kvctl.console.model.troubles import end_text
-from kvctl.console.model.view import ClusterView, Window
+from kvctl.console.model.view import ClusterView, Window, fault_name
 from kvctl.console.orders import SCENARIO, fault_command, fault_kinds
 from kvctl.console.page import Page
 from kvctl.console.text.figures import clock, span
-from kvctl.console.widgets import table
 from kvctl.console.widgets.dialogs import NAME, TextDialog, fact_table
+from kvctl.console.widgets.fields import Field, Fields, toned
 from kvctl.console.widgets.orderform import Draft, OrderForm
 from kvctl.console.widgets.pane import Text
-from kvctl.console.widgets.table import Column, KeyTable
+from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import Line, clean, folded
 from kvctl.output import show, suggest, utc
 from kvctl.render.faults import ACTIVE, Listed
 
-COLUMNS = (
-    Column("ID", most=12),
-    Column("KIND"),
-    Column("TARGET", most=40),
-    Column("VALUE", most=18),
-    Column("SINCE"),
-    Column("ENDS", most=24),
-    Column("STATE"),
-    Column("ON", flex=True, rank=1),
+
+class Active(NamedTuple):
+    """A fault in force, at some time."""
+
+    fault: Listed
+    now_ms: int
+
+
+FIELDS = Fields[Active](
+    Field("ID", lambda a: a.fault.id, show, most=12),
+    Field("KIND", lambda a: a.fault.kind, toned(fault_name, "bad")),
+    Field("TARGET", lambda a: a.fault.target, show, most=40),
+    Field("VALUE", lambda a: a.fault.value or None, show, most=18),
+    Field("SINCE", lambda a: a.fault.since, clock),
+    Field("ENDS", lambda a: end_text(*a), order=lambda a: a.fault.expires, most=24),
+    Field("STATE", lambda a: (a.fault.state, "warn" if a.fault.state == ACTIVE else "bad"), rank=1),
+    Field("ON", lambda a: ",".join(map(show, a.fault.nodes)), flex=True, rank=1),
 )
-PAST_COLUMNS = (
-    Column("ID", most=12),
-    Column("KIND"),
-    Column("TARGET", most=40),
-    Column("FROM"),
-    Column("TO"),
-    Column("LASTED", right=True),
-    Column("", flex=True, rank=3),
+PAST_FIELDS = Fields[Window](
+    Field("ID", lambda w: w.id, show, most=12),
+    Field("KIND", lambda w: w.kind, fault_name),
+    Field("TARGET", lambda w: w.target, show, most=40),
+    Field("FROM", lambda w: w.since_ms, clock),
+    Field("TO", lambda w: w.until_ms, clock),
+    Field("LASTED", lambda w: w.until_ms and w.until_ms - w.since_ms, span, right=True),
+    Field("", lambda _: "", flex=True, rank=3),
 )
 KINDS = fault_kinds((), {})
 CAN_INJECT = "What n can inject"
@@ -84,10 +92,15 @@ class Faults(Page):
     def body(self) -> Iterable[Widget]:
         """The active faults, the past ones, and below them what the selected one costs."""
         yield KeyTable(
-            COLUMNS, id="faults", empty="No active faults. Press n to inject one.", opens="details"
+            FIELDS.columns,
+            id="faults",
+            empty="No active faults. Press n to inject one.",
+            opens="details",
         )
         yield KeyTable(
-            PAST_COLUMNS, id="over", empty="No fault has ended since this console was opened."
+            PAST_FIELDS.columns,
+            id="over",
+            empty="No fault has ended since this console was opened.",
         )
         yield Text(id="kinds", classes="frame")
 
@@ -100,8 +113,14 @@ class Faults(Page):
 
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show the faults of this view."""
-        self.query_one("#faults", KeyTable).show([row_of(fault, now_ms) for fault in view.faults])
-        past = [past_row(window) for window in view.windows if window.until_ms is not None]
+        self.query_one("#faults", KeyTable).show(
+            [FIELDS.row(fault.id, Active(fault, now_ms)) for fault in view.faults]
+        )
+        past = [
+            PAST_FIELDS.row(f"{window.id} {window.since_ms}", window)
+            for window in view.windows
+            if window.until_ms is not None
+        ]
         self.query_one("#over", KeyTable).show(past[::-1])
         self._share_out(len(view.faults), len(past))
         self._show_selected()
@@ -140,7 +159,7 @@ class Faults(Page):
         if fault is not None:
             facts = {
                 "id": fault.id,
-                "kind": fault.kind,
+                "kind": fault_name(fault.kind),
                 "target": fault.target,
                 "value": fault.value or "-",
                 "since": utc(fault.since) or "-",
@@ -167,7 +186,7 @@ class Faults(Page):
         """Ask for a fault, and inject it after a confirmation."""
         from kvctl.scenarios import shipped
 
-        nodes, cluster = [row.id for row in self.board.view.rows], self.board.cluster
+        nodes, cluster = [row.id for row in self.board.view.sorted_rows], self.board.cluster
         if not nodes:
             self.board.say("no node has answered yet", "dim")
             return
@@ -204,37 +223,3 @@ def fault_lines(fault: Listed, view: ClusterView, width: int) -> list[Line]:
         facts["sides"] = "; ".join(view.quorums.side_texts)
     facts["heal it"] = suggest("x, or kvctl fault heal {}", fault.id)
     return fact_table(facts, width - NAME)
-
-
-def row_of(fault: Listed, now_ms: int) -> table.Row:
-    """Return the table row of an active fault."""
-    return table.Row(
-        fault.id,
-        (
-            show(fault.id),
-            (fault.kind, "bad"),
-            show(fault.target),
-            show(fault.value or "-"),
-            clock(fault.since),
-            end_text(fault, now_ms),
-            (fault.state, "warn" if fault.state == ACTIVE else "bad"),
-            ",".join(map(show, fault.nodes)),
-        ),
-    )
-
-
-def past_row(window: Window) -> table.Row:
-    """Return the table row of a past fault."""
-    until_ms = window.until_ms or window.since_ms
-    return table.Row(
-        f"{window.id} {window.since_ms}",
-        (
-            show(window.id),
-            window.kind,
-            show(window.target),
-            clock(window.since_ms),
-            clock(until_ms),
-            span(until_ms - window.since_ms),
-            "",
-        ),
-    )

@@ -19,15 +19,24 @@ from kvctl.console.model.view import ClusterView
 from kvctl.console.page import Page
 from kvctl.console.text import cells
 from kvctl.console.text.figures import clock, span, took
-from kvctl.console.widgets import table
+from kvctl.console.widgets.fields import Field, Fields
 from kvctl.console.widgets.pane import Pane
-from kvctl.console.widgets.table import Column, KeyTable
+from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import COLOURS, Line, Span, fit, joined, wrapped
 from kvctl.facts.health import DOWN, SUSPECT
 from kvctl.facts.news import REPORTS, RESTARTED, News, NewsStep, news_of
-from kvctl.output import show, tally
+from kvctl.output import natural_key, show, tally
 
-COLUMNS = (Column("AT"), Column("NEWS", most=40), Column("KNOWN TO", flex=True))
+FIELDS = Fields[News](
+    Field("AT", lambda news: news.steps[0].at_ms, clock),
+    Field("NEWS", lambda news: news.text, show, most=40),
+    Field(
+        "KNOWN TO",
+        lambda news: ",".join(sorted(news.knowing, key=natural_key)) or None,
+        show,
+        flex=True,
+    ),
+)
 LISTED_MAX = 50
 PITCH = 5
 """The width of a node's column."""
@@ -44,7 +53,7 @@ class GossipPage(Page):
     def body(self) -> Iterable[Widget]:
         """The rounds of one piece of news, and the list of all."""
         yield Pane(id="rounds")
-        yield KeyTable(COLUMNS, id="news", empty="none yet")
+        yield KeyTable(FIELDS.columns, id="news", empty="none yet")
 
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show the news under the cursor."""
@@ -58,13 +67,16 @@ class GossipPage(Page):
             for news in newest[:LISTED_MAX]
         }
         listed.border_title = "News"
-        listed.show([news_row(key, news) for key, news in known.items()])
+        listed.show([FIELDS.row(key, news) for key, news in known.items()])
         news = known.get(listed.cursor_key) or first
         if news is None:
             rounds.border_title, rounds.border_subtitle = "Gossip", None
             rounds.show(wrapped(((NO_NEWS, "dim"),), rounds.room))
             return
-        nodes, ago = [str(row.id) for row in view.rows], span(max(0, now_ms - news.steps[0].at_ms))
+        nodes, ago = (
+            [str(row.id) for row in view.sorted_rows],
+            span(max(0, now_ms - news.steps[0].at_ms)),
+        )
         rounds.border_title = Content(f"Gossip: {show(news.text)}, {ago} ago")
         rounds.border_subtitle = f"nodes pass news on every {took(news.round_ms(len(nodes)))}"
         rounds.show(round_lines(news, nodes, rounds.room))
@@ -77,12 +89,6 @@ class GossipPage(Page):
     def on_key_table_row_highlighted(self) -> None:
         """Show the news that is selected now."""
         self.renew()
-
-
-def news_row(key: str, news: News) -> table.Row:
-    """Return the table row of a piece of news."""
-    knowing = ",".join(map(show, sorted(news.knowing)))
-    return table.Row(key, (clock(news.steps[0].at_ms), show(news.text), knowing or "-"))
 
 
 def round_lines(news: News, members: Sequence[str], width: int) -> list[Line]:

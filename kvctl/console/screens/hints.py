@@ -8,7 +8,7 @@ before the user has typed the name of their owner.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 from textual import work
 from textual.binding import BindingType
@@ -23,28 +23,43 @@ from kvctl.console.periods import Period, PlotPoints
 from kvctl.console.screens.node import NodePage, glance
 from kvctl.console.text.figures import count, size, span
 from kvctl.console.text.status import WIDE
-from kvctl.console.widgets import table
 from kvctl.console.widgets.dialogs import Form
+from kvctl.console.widgets.fields import Field, Fields, toned
 from kvctl.console.widgets.pane import Pane
 from kvctl.console.widgets.plot import Plot, Series, picture_of
-from kvctl.console.widgets.table import Column, KeyTable
+from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import bar
 from kvctl.facts.health import Held
 from kvctl.output import show
 from kvctl.render.repair import left_s
 
 PLOT_MS = 300_000
-COLUMNS = (
-    Column("HOLDER", most=20),
-    Column("FOR", most=20),
-    Column("HINTS", right=True),
-    Column("SHARE", rank=3),
-    Column("BYTES", right=True, rank=2),
-    Column("OLDEST", right=True),
-    Column("RATE", right=True),
-    Column("LEFT", right=True),
-    Column("DELIVERED", right=True, rank=4),
-    Column("OWNER IS", flex=True, rank=1),
+
+
+class Share(NamedTuple):
+    """The hints that one node stores for one owner, and their share of all hints."""
+
+    held: Held
+    share: float
+
+
+OWNER_STATES = {True: ("reachable", "good"), False: ("out of reach", "bad")}
+FIELDS = Fields[Share](
+    Field("HOLDER", lambda s: s.held.holder, show, most=20),
+    Field("FOR", lambda s: s.held.hints.owner, show, most=20),
+    Field("HINTS", lambda s: s.held.hints.count, toned(count, "warn"), right=True),
+    Field("SHARE", lambda s: s.share, lambda share: (bar(share, 10), "dim"), rank=3),
+    Field("BYTES", lambda s: s.held.hints.bytes, size, right=True, rank=2),
+    Field("OLDEST", lambda s: s.held.age_ms, span, right=True),
+    Field(
+        "RATE",
+        lambda s: s.held.hints.per_s,
+        lambda per_s: (f"{per_s:,.0f}/s", "good") if per_s else ("-", "dim"),
+        right=True,
+    ),
+    Field("LEFT", lambda s: left_s(s.held), lambda left: span(left * 1000 + 999), right=True),
+    Field("DELIVERED", lambda s: s.held.hints.delivered, count, right=True, rank=4),
+    Field("OWNER IS", lambda s: OWNER_STATES[s.held.hints.reachable], flex=True, rank=1),
 )
 ACTS = (
     Key(
@@ -84,7 +99,7 @@ class Hints(Page):
     def body(self) -> Iterable[Widget]:
         """The table, the number of hints over time, and the selected owner."""
         yield KeyTable(
-            COLUMNS, id="hints", empty="No node that answers keeps a hint.", opens="owner"
+            FIELDS.columns, id="hints", empty="No node that answers keeps a hint.", opens="owner"
         )
         with Horizontal(id="below"):
             yield Plot(lambda value: f"{value:,.0f}", id="past")
@@ -101,7 +116,15 @@ class Hints(Page):
         """Show the hints of this view."""
         total = sum(held.hints.count for held in view.hints)
         hints = self.query_one("#hints", KeyTable)
-        hints.show([row_of(held, total) for held in view.hints])
+        hints.show(
+            [
+                FIELDS.row(
+                    f"{held.holder}>{held.hints.owner}",
+                    Share(held, held.hints.count / max(1, total)),
+                )
+                for held in view.hints
+            ]
+        )
         # The plot gets the lines that the table does not need.
         low = self.has_class("-low")
         hints.styles.height = "1fr" if low else min(len(view.hints) + 3, self.size.height // 2)
@@ -156,36 +179,3 @@ class Hints(Page):
         )
         if values:
             self.board.act(Action(("hints", "throttle", values["rate"])))
-
-
-def row_of(held: Held, total: int) -> table.Row:
-    """Return the table row of the hints that one node stores for one owner."""
-    hints, left = held.hints, left_s(held)
-    moving = hints.per_s > 0
-    return table.Row(
-        f"{held.holder}>{hints.owner}",
-        (
-            show(held.holder),
-            show(hints.owner),
-            (count(hints.count), "warn"),
-            (bar(hints.count / max(1, total), 10), "dim"),
-            size(hints.bytes),
-            span(held.age_ms),
-            (f"{hints.per_s:,.0f}/s" if moving else "-", "good" if moving else "dim"),
-            "-" if left is None else span(left * 1000 + 999),
-            count(hints.delivered),
-            ("reachable", "good") if hints.reachable else ("out of reach", "bad"),
-        ),
-        (
-            held.holder,
-            hints.owner,
-            hints.count,
-            hints.count,
-            hints.bytes,
-            held.age_ms,
-            hints.per_s,
-            left,
-            hints.delivered,
-            str(hints.reachable),
-        ),
-    )

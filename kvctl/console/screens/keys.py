@@ -12,7 +12,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 from textual import work
 from textual.binding import BindingType
@@ -35,9 +35,10 @@ from kvctl.console.screens.item import ItemPage
 from kvctl.console.screens.key import KeyPage
 from kvctl.console.text import values
 from kvctl.console.text.figures import age, clock, size
+from kvctl.console.widgets.fields import Field, Fields
 from kvctl.console.widgets.pane import Pane, Text
-from kvctl.console.widgets.table import Column, KeyTable, Row
-from kvctl.console.widgets.tones import Line, clean, cut_middle
+from kvctl.console.widgets.table import KeyTable, Row
+from kvctl.console.widgets.tones import Cell, Line, clean, cut_middle
 from kvctl.operate.browse import Branch, KeySearch, SearchPage, folded, parent_of
 from kvctl.operate.parts import fetch_or_describe
 from kvctl.operate.tables import TableItem
@@ -48,15 +49,36 @@ PAGE, PAGE_BYTES = 200, 8_000_000
 STEP_S = 0.25
 """How long a search reads before it shows its progress, and can be stopped."""
 ONE_OWNER = "not all owners answer, so values may be old"
-COLUMNS = (
-    Column("KEY", is_name=True),
-    Column("TYPE"),
-    Column("SIZE", right=True, rank=1),
-    Column("TTL", right=True),
-    Column("SIBLINGS", right=True, rare=True),
-    Column("VALUE", flex=True, rank=3),
+
+
+class Entry(NamedTuple):
+    """A key or a prefix in the list."""
+
+    name: Cell
+    kind: Cell
+    size_text: str
+    size: int
+    ttl: Cell = ""
+    expires_at: int | None = None
+    siblings: int = 0
+    summary: str = ""
+
+
+FIELDS = Fields[Entry](
+    Field("KEY", lambda e: e.name, is_name=True),
+    Field("TYPE", lambda e: e.kind),
+    Field("SIZE", lambda e: e.size_text, order=lambda e: e.size, right=True, rank=1),
+    Field("TTL", lambda e: e.ttl, order=lambda e: e.expires_at, right=True),
+    Field(
+        "SIBLINGS",
+        lambda e: e.siblings,
+        lambda count: (str(count), "warn") if count > 1 else "",
+        right=True,
+        rare=True,
+    ),
+    Field("VALUE", lambda e: (e.summary, "dim"), flex=True, rank=3),
 )
-TTL_AT = 3
+TTL_AT = [column.title for column in FIELDS.columns].index("TTL")
 ACTS = (
     *keyactions.KEY_ACTS,
     Key(id="put_key", keys="n", action="put", label="New", about="create a key", show=True),
@@ -130,7 +152,7 @@ class Keys(Page):
         """The state of the search, the keys found, and the value of the selected one."""
         yield Text(id="searched")
         with Horizontal():
-            yield KeyTable(COLUMNS, id="keys", opens="key")
+            yield KeyTable(FIELDS.columns, id="keys", opens="key")
             yield Pane(id="value")
 
     def on_screen_resume(self, event: ScreenResume) -> None:
@@ -393,27 +415,27 @@ def _rows_of(page: SearchPage) -> dict[str, tuple[Item | Branch, Row]]:
         key = _branch_id(branch.prefix)
         name = show(branch.prefix)
         count = tally(branch.count, "key") if branch.complete else f"{branch.count}+ keys"
-        cells = ((name, "accent"), ("prefix", "dim"), count, "", "", "")
-        rows[key] = branch, Row(key, cells, (name, "prefix", branch.count, None, 0, ""))
+        entry = Entry(
+            name=(name, "accent"), kind=("prefix", "dim"), size_text=count, size=branch.count
+        )
+        rows[key] = branch, FIELDS.row(key, entry)
     return rows | {_id(item): (item, row_of(item)) for item in page.items}
 
 
 def row_of(item: Item) -> Row:
     """The table row of a key, without its time to live."""
-    name, kind, summary = show(item.key), values.type_of(item), values.summary_of(item)
-    count, taken = len(item.siblings), values.bytes_of(item)
-    return Row(
-        _id(item),
-        (
-            name,
-            kind,
-            size(taken),
-            ("-", "dim"),
-            (str(count), "warn") if count > 1 else "",
-            (summary, "dim"),
-        ),
-        (name, kind[0], taken, item.expires_at or None, count, summary),
+    taken = values.bytes_of(item)
+    entry = Entry(
+        name=show(item.key),
+        kind=values.type_of(item),
+        size_text=size(taken),
+        size=taken,
+        ttl=("-", "dim"),
+        expires_at=item.expires_at or None,
+        siblings=len(item.siblings),
+        summary=values.summary_of(item),
     )
+    return FIELDS.row(_id(item), entry)
 
 
 def _with_ttl(row: Row, now_ms: int) -> Row:

@@ -15,40 +15,22 @@ from textual.widget import Widget
 
 from kvctl.console.actions import Action
 from kvctl.console.keymap import COMPARE, GOSSIP, NODE_KEYS, bindings
-from kvctl.console.model.view import ClusterView, NodeRow
+from kvctl.console.model.view import ClusterView
 from kvctl.console.page import Page
 from kvctl.console.screens.node import NodePage, glance
-from kvctl.console.screens.overview import fault_text, side_cell, state_cell, worst_first
-from kvctl.console.text import cells, matrix
+from kvctl.console.text import matrix, nodetable
 from kvctl.console.text.events import event_lines
-from kvctl.console.text.figures import count, rate, share, size, span, took
-from kvctl.console.widgets import table
+from kvctl.console.text.figures import size
 from kvctl.console.widgets.pane import Pane, Text
-from kvctl.console.widgets.table import Column, KeyTable
-from kvctl.console.widgets.tones import Cell
+from kvctl.console.widgets.table import KeyTable
 from kvctl.facts.tombstones import tombstones_text
-from kvctl.render.sparklines import spark
 
-SPARK = 8
 FRAME = 2
 """Lines of a frame."""
 AROUND = 4
 """Lines of the page outside its body; also the width that a frame and its padding take."""
 DETAILS_WIDTH_MIN = 42
 EVENTS_HEIGHT_MIN = 4
-COLUMNS = (
-    Column("ST"), Column("NODE", most=20), Column("SIDE", right=True, rare=True),
-    Column("KEYS", right=True, rank=2), Column("DATA", right=True, rank=4),
-    Column("HINTS", right=True), Column("FOR IT", right=True, rank=1), Column("OPS/S", right=True),
-    Column("", rank=7), Column("P99", right=True), Column("ERR/S", right=True, rank=7),
-    Column("SEEN", right=True), Column("PHI", right=True, rank=8),
-    Column("CPU", right=True, rare=True, rank=2), Column("MEMORY", right=True, rank=3),
-    Column("DISK", right=True, rank=3), Column("OWNS", right=True, rank=6),
-    Column("UP FOR", right=True, rank=5), Column("ADDRESS", most=24, rank=8),
-    Column("CLIENTS", right=True, rare=True, rank=6),
-    Column("COMMANDS/S", right=True, rare=True, rank=6),
-    Column("FAULT", flex=True, rank=2),
-)  # fmt: skip
 
 
 class Nodes(Page):
@@ -60,7 +42,9 @@ class Nodes(Page):
 
     def body(self) -> Iterable[Widget]:
         """The table; below it the matrix and the events, beside the selected node."""
-        yield KeyTable(COLUMNS, id="all", empty="no node has answered yet", opens="node")
+        yield KeyTable(
+            nodetable.FULL.columns, id="all", empty="no node has answered yet", opens="node"
+        )
         with Horizontal(id="lower"):
             with Vertical(id="sight"):
                 yield Pane(id="matrix")
@@ -76,9 +60,7 @@ class Nodes(Page):
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show this view of the cluster."""
         nodes = self.query_one("#all", KeyTable)
-        names = cells.name_cells([row.id for row in view.rows], colour=not self.app.no_color)
-        rows = worst_first(view)
-        nodes.show([row_of(view, view.rows.index(row), names[row.id], now_ms) for row in rows])
+        nodes.show(nodetable.node_rows(nodetable.FULL, view, now_ms, colour=not self.app.no_color))
         nodes.border_title = f"Nodes  {total_text(view)}"
         self._share_out(view)
         sight, events = self.query_one("#matrix", Pane), self.query_one("#lately", Text)
@@ -131,54 +113,6 @@ class Nodes(Page):
             self.board.act(Action(("fault", kind, node)))
 
 
-def row_of(view: ClusterView, index: int, name: Cell, now_ms: int) -> table.Row:
-    """Return the table row of a node. A silent node has no figures."""
-    assert view.ring is not None
-    row = view.rows[index]
-    point, report = row.point, row.current
-    owns = row.partitions / view.ring.q
-    waiting = row.hints_for_it if view.sample.asked else None
-    notes = "; ".join(filter(None, (fault_text(row), _silence(row, now_ms))))
-    hints = keys = load = uptime = rss = disk = None
-    if report is not None:
-        hints, keys, load = point.hints, report.keys, report.value_bytes
-        uptime, rss, disk = report.uptime_ms, report.rss_bytes, report.disk_bytes
-    doors = report.doors if report is not None else ()
-    clients, commands = sum(d.connections for d in doors), sum(d.per_s for d in doors)
-    return table.Row(
-        key=row.id,
-        cells=(
-            state_cell(row),
-            name,
-            side_cell(row),
-            count(keys),
-            size(load) if load is not None else "-",
-            (count(hints), "warn" if hints else "plain"),
-            (count(waiting), "warn" if waiting else "plain"),
-            rate(point.ops_s),
-            (spark(_throughput(view, index), SPARK), "one"),
-            took(point.p99_ms),
-            (rate(row.errors_s), "warn" if row.errors_s else "plain"),
-            f"{row.seen_by}/{row.observers}",
-            f"{row.phi:.1f}" if row.phi is not None else "-",
-            f"{row.cpu:.0%}" if row.cpu is not None else "",
-            size(rss) if rss is not None else "-",
-            size(disk) if disk is not None else "-",
-            share(owns),
-            span(uptime) if uptime is not None else "-",
-            row.address,
-            count(clients) if clients else "",
-            rate(commands) if clients else "",
-            (notes or "-", "warn" if notes else "dim"),
-        ),
-        order=(
-            row.state, row.id, row.side, keys, load, point.hints, row.hints_for_it, point.ops_s,
-            point.ops_s, point.p99_ms, row.errors_s, row.seen_by, row.phi, row.cpu, rss, disk, owns,
-            uptime, row.address, clients, commands, notes,
-        ),
-    )  # fmt: skip
-
-
 def total_text(view: ClusterView) -> str:
     """Sum up the figures of all nodes."""
     reports = [row.current for row in view.rows if row.current is not None]
@@ -189,18 +123,3 @@ def total_text(view: ClusterView) -> str:
         f"disk {size(sum(report.disk_bytes for report in reports))}"
     )
     return ", ".join(filter(None, (total, tombstones_text(reports))))
-
-
-def _throughput(view: ClusterView, index: int) -> list[float | None]:
-    """The last requests per second of a node. Older points may not have it as a member."""
-    return [
-        point.nodes[index].ops_s if index < len(point.nodes) else None
-        for point in view.points[-SPARK:]
-    ]
-
-
-def _silence(row: NodeRow, now_ms: int) -> str:
-    """Say since when a node is silent; empty if it is not."""
-    if row.fresh:
-        return ""
-    return f"silent for {span(now_ms - row.heard_ms)}" if row.heard_ms else "no answer yet"

@@ -25,23 +25,23 @@ from kvctl.console.model.troubles import (
     Trouble,
     troubles_of,
 )
-from kvctl.console.model.view import ClusterView, NodeRow, Point
+from kvctl.console.model.view import ClusterView, Point
 from kvctl.console.page import Page
 from kvctl.console.periods import Period, PlotPoints
 from kvctl.console.screens.evidence import EvidencePage
 from kvctl.console.screens.node import NodePage
-from kvctl.console.text import cells, healing
+from kvctl.console.text import healing, nodetable
 from kvctl.console.text.events import event_lines
-from kvctl.console.text.figures import count, rate, size, took
+from kvctl.console.text.figures import took
 from kvctl.console.text.ringscene import DOZEN, RingScene
 from kvctl.console.text.status import TONES, answer_of
-from kvctl.console.widgets import table
 from kvctl.console.widgets.dialogs import TextDialog, fact_table
 from kvctl.console.widgets.drawing import RingDrawing
+from kvctl.console.widgets.fields import Field, Fields
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.plot import Plot, Series, picture_of
-from kvctl.console.widgets.table import Column, KeyTable
-from kvctl.console.widgets.tones import Cell, Line, clean
+from kvctl.console.widgets.table import KeyTable
+from kvctl.console.widgets.tones import Cached, Cell, Line, clean
 from kvctl.output import show
 from kvctl.render.merkle import counted
 
@@ -59,28 +59,16 @@ NODES_MOST = 12
 PLOT_LEAST = 7
 ANSWER_LINES_LOW = 2
 """Lines of the answer on a very low terminal: the word is in the first one."""
+PLAY = "plays with one key: siblings, stale reads, quorums"
 PAST = "past incidents"
 """The key of the row that stands for all incidents that have ended."""
-NODE_COLUMNS = (
-    Column("ST"),
-    Column("NODE", most=16),
-    Column("SIDE", right=True, rare=True),
-    Column("OPS/S", right=True, rank=1),
-    Column("P99", right=True),
-    Column("HINTS", right=True),
-    Column("SEEN", right=True),
-    Column("KEYS", right=True, rank=3),
-    Column("DATA", right=True, rank=4),
-    Column("FAULT", flex=True, rank=2),
-)
-TROUBLE_COLUMNS = (
-    Column("", most=8, rank=1),
-    Column("WHAT", most=40),
-    Column("WHY", flex=True, rank=2),
-    Column("ENDS", most=28),
+TROUBLE_FIELDS = Fields[Trouble](
+    Field("", lambda trouble: (trouble.level, trouble_tone(trouble)), most=8, rank=1),
+    Field("WHAT", lambda trouble: (trouble.what, trouble_tone(trouble)), most=40),
+    Field("WHY", lambda trouble: trouble.why, flex=True, rank=2),
+    Field("ENDS", lambda trouble: trouble.heals, most=28),
 )
 LEVEL_TONES = {CRITICAL: "bad", DEGRADED: "warn"}
-STATE_TONES = {"up": "good", "suspect": "warn"}
 KEYS = (
     Key(
         id="help_it",
@@ -100,6 +88,10 @@ KEYS = (
 )
 
 
+class Panels(Horizontal, Cached):
+    """Panels side by side."""
+
+
 class Overview(Page):
     """The first screen."""
 
@@ -114,16 +106,21 @@ class Overview(Page):
     def body(self) -> Iterable[Widget]:
         """The answer, the ring, nodes, hints and Merkle repair, the troubles, events and a plot."""
         yield Text(id="verdict")
-        with Horizontal(id="middle"):
+        with Panels(id="middle"):
             yield RingDrawing(self.board.picture_ms, id="circle", bare=True)
             with Vertical(id="figures"):
                 yield KeyTable(
-                    NODE_COLUMNS, id="nodes", empty="no node has answered yet", opens="node"
+                    nodetable.BRIEF.columns,
+                    id="nodes",
+                    empty="no node has answered yet",
+                    opens="node",
                 )
                 yield Text(id="handoff", classes="frame")
                 yield Text(id="merkle", classes="frame")
-        yield KeyTable(TROUBLE_COLUMNS, id="troubles", empty="nothing is wrong", opens="details")
-        with Horizontal(id="rest"):
+        yield KeyTable(
+            TROUBLE_FIELDS.columns, id="troubles", empty="nothing is wrong", opens="details"
+        )
+        with Panels(id="rest"):
             yield Text(id="events", classes="frame")
             yield Plot(took, id="plot", empty="no requests")
 
@@ -144,8 +141,7 @@ class Overview(Page):
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show this view of the cluster."""
         body = self.size.height - AROUND - self._show_answer(view) - self.footnotes
-        names = cells.name_cells([row.id for row in view.rows], colour=not self.app.no_color)
-        rows = [node_row(row, names[row.id]) for row in worst_first(view)]
+        rows = nodetable.node_rows(nodetable.BRIEF, view, now_ms, colour=not self.app.no_color)
         self.query_one("#nodes", KeyTable).show(rows)
         below = body - self._share_out(view, body)
         self._show_marked(view)
@@ -232,24 +228,22 @@ class Overview(Page):
         """List the troubles, those that have ended in one line. Returns the lines that they take."""
         self._commands = {trouble.key: trouble.command for trouble in troubles}
         past = [] if self._lists_past else [trouble for trouble in troubles if trouble.is_over]
-        rows = [trouble_row(trouble) for trouble in troubles if trouble not in past]
-        summary = counted(len(past), "earlier incident")
-        names = "; ".join(f"{trouble.what}, {trouble.heals}" for trouble in past)
-        key = self.board.key_for("earlier_incidents")
-        invitation = (
-            f" · {self.board.key_for('go_play')} plays with one key: siblings, stale reads, quorums"
-        )
-        if self.board.state.readonly:
-            invitation = ""
-        if rows and past:
-            rows.append(table.Row(PAST, (NOTE, summary, names, f"over; {key} lists them")))
+        rows = [trouble for trouble in troubles if trouble not in past]
         listed = self.query_one("#troubles", KeyTable)
-        listed.set_empty(
-            f"nothing is wrong now; {key} lists {summary}: {names}"
-            if past
-            else f"nothing is wrong{invitation}"
-        )
-        listed.show(rows)
+        if past:
+            what = counted(len(past), "earlier incident")
+            why = "; ".join(f"{trouble.what}, {trouble.heals}" for trouble in past)
+            lists = f"{self.board.key_for('earlier_incidents')} lists"
+            listed.set_empty(f"nothing is wrong now; {lists} {what}: {why}")
+            if rows:
+                rows.append(
+                    Trouble(key=PAST, level=NOTE, what=what, why=why, heals=f"over; {lists} them")
+                )
+        elif self.board.state.readonly:
+            listed.set_empty("nothing is wrong")
+        else:
+            listed.set_empty(f"nothing is wrong · {self.board.key_for('go_play')} {PLAY}")
+        listed.show([TROUBLE_FIELDS.row(trouble.key, trouble) for trouble in rows])
         title = EARLIER if rows and all(trouble.is_over for trouble in troubles) else WRONG
         if listed.border_title != title:
             listed.border_title = title
@@ -259,6 +253,13 @@ class Overview(Page):
             needed = room  # too little would be left for the events
         listed.styles.height = "1fr" if self.has_class("-low") else needed
         return needed
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        """Return False for the key of past incidents while there are none."""
+        if action == "earlier":
+            diagnosis = self.board.view.diagnosis
+            return diagnosis is not None and any(n.ended_ms is not None for n in diagnosis.notes)
+        return super().check_action(action, parameters)
 
     def action_earlier(self) -> None:
         """List the incidents that have ended, or fold them again."""
@@ -346,73 +347,11 @@ def answer_lines(availability: Availability, width: int) -> list[Line]:
     return [first, *((" " * len(head), part) for part in parts[1:])]
 
 
-def state_cell(row: NodeRow) -> Cell:
-    """Return the state as nodetool writes it: `UN`, `DN`, `UJ` while it joins; `?N` for a silent node."""
-    if not row.fresh and row.state == "up":
-        return ("?N", "warn")
-    member = row.current.member if row.current is not None else "normal"
-    return ((row.state[0] + member[:1]).upper(), STATE_TONES.get(row.state, "bad"))
-
-
-def side_cell(row: NodeRow) -> Cell:
-    """Return the number of the side on which a node is; nothing if the network is not split."""
-    return "" if row.side is None else (str(row.side), "bright")
-
-
-def fault_text(row: NodeRow) -> str:
-    """List the kinds of the faults of a node."""
-    return ", ".join(dict.fromkeys(fault.kind for fault in row.faults))
-
-
-def worst_first(view: ClusterView) -> list[NodeRow]:
-    """Return the nodes with a trouble first, and otherwise by their names."""
-    return sorted(view.sorted_rows, key=lambda row: not row.troubled)
-
-
-def node_row(row: NodeRow, name: Cell) -> table.Row:
-    """Return the table row of a node."""
-    report, point, fault = row.current, row.point, fault_text(row)
-    hints = point.hints if report is not None else None
-    keys = report.keys if report is not None else None
-    load = report.value_bytes if report is not None else None
-    return table.Row(
-        key=row.id,
-        cells=(
-            state_cell(row),
-            name,
-            side_cell(row),
-            rate(point.ops_s),
-            took(point.p99_ms),
-            (count(hints), "warn" if hints else "plain"),
-            f"{row.seen_by}/{row.observers}",
-            count(keys),
-            size(load) if load is not None else "-",
-            (fault or "-", "warn" if fault else "dim"),
-        ),
-        order=(
-            row.state,
-            row.id,
-            row.side,
-            point.ops_s,
-            point.p99_ms,
-            point.hints,
-            row.seen_by,
-            keys,
-            load,
-            fault,
-        ),
-    )
-
-
-def trouble_row(trouble: Trouble) -> table.Row:
-    """Return the table row of a trouble."""
-    tone = LEVEL_TONES.get(trouble.level, "plain")
+def trouble_tone(trouble: Trouble) -> str:
+    """Return the tone of a trouble."""
     if trouble.finding is not None and not trouble.is_over:
-        tone = "warn"
-    return table.Row(
-        key=trouble.key,
-        cells=((trouble.level, tone), (trouble.what, tone), trouble.why, trouble.heals),
-    )
+        return "warn"
+    return LEVEL_TONES.get(trouble.level, "plain")
 
 
 def trouble_lines(trouble: Trouble, width: int) -> list[Line]:

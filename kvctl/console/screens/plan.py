@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -30,9 +30,10 @@ from kvctl.console.text.change import cell_text, change_lines
 from kvctl.console.text.figures import count, size, span
 from kvctl.console.text.ringpicture import RingStyle
 from kvctl.console.widgets import table
+from kvctl.console.widgets.fields import Field, Fields, toned
 from kvctl.console.widgets.orderform import Draft, OrderForm
 from kvctl.console.widgets.pane import Text
-from kvctl.console.widgets.table import Column, KeyTable
+from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import Cell, Line, bar, wrapped
 from kvctl.facts.racks import RackLoss, changed_racks, rack_losses
 from kvctl.facts.shape import (
@@ -44,7 +45,7 @@ from kvctl.facts.shape import (
     share_text,
     transfers,
 )
-from kvctl.output import show, suggest
+from kvctl.output import natural_key, show, suggest
 from kvctl.render.shape import plan_head, regroup_lines, staged_text
 from kvnode.protocol.requests import ClusterReport, Plan
 from kvnode.protocol.ring import Member, Ring
@@ -56,14 +57,35 @@ FRAME = 2
 """Lines of a frame."""
 BAR = 24
 NOTHING_STAGED = "Nothing is staged. Press n to start a node or to stage a change."
-COLUMNS = (
-    Column("NODE", most=20),
-    Column("RACK", most=12, rare=True, rank=1),
-    Column("MEMBER", rank=3),
-    Column("BEFORE", right=True, rank=2),
-    Column("AFTER", right=True),
-    Column("MOVES", right=True, rare=True),
-    Column("TO TAKE", right=True, rank=1, rare=True),
+
+
+class Holder(NamedTuple):
+    """A node, and its copies before and after a plan."""
+
+    name: Cell
+    rack: str
+    state: str
+    before: int | None
+    after: int | None
+    to_take: int
+
+
+FIELDS = Fields[Holder](
+    Field("NODE", lambda h: h.name, most=20),
+    Field("RACK", lambda h: h.rack, show, most=12, rare=True, rank=1),
+    Field("MEMBER", lambda h: (h.state, "plain" if h.state == "normal" else "warn"), rank=3),
+    Field("BEFORE", lambda h: h.before, count, right=True, rank=2),
+    Field("AFTER", lambda h: h.after, count, right=True),
+    Field(
+        "MOVES",
+        lambda h: (h.after or 0) - (h.before or 0) or None,
+        toned("{:+,}".format, "bright"),
+        right=True,
+        rare=True,
+    ),
+    Field(
+        "TO TAKE", lambda h: h.to_take or None, toned(count, "warn"), right=True, rank=1, rare=True
+    ),
 )
 ACTS = (
     Key(
@@ -130,7 +152,7 @@ class PlanScreen(QuestionPage[PlanDetails]):
             yield Text(id="rings", classes="frame")
             with Vertical(id="holders"):
                 yield KeyTable(
-                    COLUMNS, id="members", empty="no node has answered yet", opens="node"
+                    FIELDS.columns, id="members", empty="no node has answered yet", opens="node"
                 )
                 yield Text(id="racks", classes="frame")
 
@@ -208,7 +230,7 @@ class PlanScreen(QuestionPage[PlanDetails]):
     @work
     async def action_stage(self) -> None:
         """Ask for a change, and stage it."""
-        members = [row.id for row in self.board.view.rows]
+        members = [row.id for row in self.board.view.sorted_rows]
         report = None if isinstance(self.answer, str) else self.answer.report
         waiting = [] if report is None else [one.member.id for one in report.outside]
         kinds = change_kinds(members, [node for node in waiting if node not in members])
@@ -318,19 +340,20 @@ def member_rows(
     members = {member.id: member for member in (*ring.members, *outside)}
     before, after = replicas(ring), replicas(settled(ring))
     names, rows = cells.name_cells(list(members), colour=colour), []
-    for node, member in members.items():
-        row, gain = view.row(node), after.get(node, 0) - before.get(node, 0)
+    for node in sorted(members, key=natural_key):
+        row = view.row(node)
         report = row.current if row is not None else None
         state = "outside" if row is None else report.member if report is not None else "-"
         left = report.moves.partitions_left if report is not None and report.moves else 0
-        figures: tuple[Cell, ...] = (
-            (state, "plain" if state == "normal" else "warn"),
-            count(before.get(node)),
-            count(after.get(node)),
-            (f"{gain:+,}", "bright") if gain else "",
-            (count(left), "warn") if left else "",
+        holder = Holder(
+            name=names[node],
+            rack=members[node].rack,
+            state=state,
+            before=before.get(node),
+            after=after.get(node),
+            to_take=left,
         )
-        rows.append(table.Row(node, (names[node], show(member.rack), *figures)))
+        rows.append(FIELDS.row(node, holder))
     return rows
 
 

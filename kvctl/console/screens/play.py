@@ -231,7 +231,7 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
 
         self._under_way += 1
         self.board.state.held = False
-        self.run_worker(in_turn)
+        self.run_worker(in_turn())
         self.renew()
 
     def subject(self) -> Action:

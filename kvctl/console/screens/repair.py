@@ -7,8 +7,9 @@ its end.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import ClassVar
+from collections.abc import Callable, Iterable
+from operator import attrgetter
+from typing import ClassVar, NamedTuple
 
 from textual.binding import BindingType
 from textual.widget import Widget
@@ -23,51 +24,83 @@ from kvctl.console.screens.partition import PartitionPage
 from kvctl.console.text.events import event_lines
 from kvctl.console.text.exchanges import NO_TRACE, exchange_lines, progress_line, refill_lines
 from kvctl.console.text.figures import clock, count, rate, size, span
-from kvctl.console.widgets import table
+from kvctl.console.widgets.fields import Field, Fields, toned
 from kvctl.console.widgets.pane import Text
-from kvctl.console.widgets.table import Column, KeyTable
-from kvctl.console.widgets.tones import Line, wrapped
+from kvctl.console.widgets.table import KeyTable
+from kvctl.console.widgets.tones import Cell, Line, wrapped
 from kvctl.output import show, tally
 from kvctl.render.merkle import paths_of
 from kvctl.render.repair import repair_word
-from kvnode.protocol.reports import ExchangeView
+from kvnode.protocol.reports import ExchangeTrace, ExchangeView
 
 KINDS = ("repair", "recovered", "votes")
 """The kinds of events that belong to repair."""
 STEPS = ("root", "branches", "leaves", "keys", "records")
-NODE_COLUMNS = (
-    Column("NODE", most=20),
-    Column("REPAIR"),
-    Column("WAITING", right=True),
-    Column("EXCHANGES", right=True),
-    Column("HASHES", right=True, rank=4),
-    Column("KEYS", right=True, rank=3),
-    Column("REPAIRED", right=True),
-    Column("SENT", right=True, rank=1),
-    Column("OLDEST CHECK", right=True),
-    Column("MISSED", right=True),
-    Column("FAILED", right=True, rank=2),
-    Column("RECOVERING", right=True),
+
+
+def _of_repair(name: str) -> Callable[[NodeRow], object]:
+    """Reads a counter of a node's repair; None if the node is silent."""
+    return lambda row: row.current and row.current.repair and getattr(row.current.repair, name)
+
+
+def _repair_state(row: NodeRow) -> Cell:
+    repair = row.current.repair if row.current is not None else None
+    if repair is None:
+        return "-" if row.fresh else "silent", "dim"
+    return repair_word(repair), "warn" if repair.paused else "good" if repair.active else "plain"
+
+
+def _oldest_check(row: NodeRow) -> str | None:
+    report = row.current
+    if report is None or report.repair is None:
+        return None
+    return span(report.wall_ms - report.repair.oldest_ms) if report.repair.oldest_ms else "not yet"
+
+
+def _step_cell(step: str) -> Cell:
+    depth = STEPS.index(step) + 1 if step in STEPS else 0
+    return "■" * depth + "□" * (len(STEPS) - depth) + f" {step}", "accent"
+
+
+class Listed(NamedTuple):
+    """An exchange, running or ended, and the node that began it."""
+
+    node: str
+    exchange: ExchangeView | ExchangeTrace
+
+
+WARNING = toned(count, "warn")
+NODE_FIELDS = Fields[NodeRow](
+    Field("NODE", lambda row: row.id, show, most=20),
+    Field("REPAIR", _repair_state),
+    Field("WAITING", _of_repair("waiting"), count, right=True),
+    Field("EXCHANGES", _of_repair("exchanges"), count, right=True),
+    Field("HASHES", _of_repair("nodes_compared"), count, right=True, rank=4),
+    Field("KEYS", _of_repair("keys_compared"), count, right=True, rank=3),
+    Field("REPAIRED", _of_repair("keys_repaired"), count, right=True),
+    Field("SENT", _of_repair("bytes_sent"), size, right=True, rank=1),
+    Field("OLDEST CHECK", _oldest_check, order=_of_repair("oldest_ms"), right=True),
+    Field("MISSED", lambda row: row.current and row.current.needs_repair, WARNING, right=True),
+    Field("FAILED", _of_repair("failed"), WARNING, right=True, rank=2),
+    Field("RECOVERING", lambda row: row.current and row.current.recovering, WARNING, right=True),
 )
-EXCHANGE_COLUMNS = (
-    Column("PARTITION", right=True),
-    Column("BETWEEN", most=32),
-    Column("STEP", most=40),
-    Column("LEAVES", right=True, rank=2),
-    Column("HASHES", right=True),
-    Column("KEYS", right=True),
-    Column("REPAIRED", right=True),
-    Column("BYTES", right=True, rank=1),
+PAIR: tuple[Field[Listed], ...] = (
+    Field("PARTITION", lambda e: e.exchange.partition, str, right=True),
+    Field("BETWEEN", lambda e: f"{show(e.node)} > {show(e.exchange.peer)}", most=32),
 )
-TRACE_COLUMNS = (
-    Column("AT"),
-    Column("PARTITION", right=True),
-    Column("BETWEEN", most=32),
-    Column("HASHES", right=True),
-    Column("KEYS", right=True),
-    Column("REPAIRED", right=True),
-    Column("BYTES", right=True, rank=1),
+COSTS: tuple[Field[Listed], ...] = (
+    Field("HASHES", lambda e: e.exchange.nodes_compared, count, right=True),
+    Field("KEYS", lambda e: e.exchange.keys_compared, count, right=True),
+    Field("REPAIRED", lambda e: e.exchange.keys_repaired, toned(count, "good"), right=True),
+    Field("BYTES", lambda e: e.exchange.bytes_sent, size, right=True, rank=1),
 )
+EXCHANGE_FIELDS = Fields[Listed](
+    *PAIR,
+    Field("STEP", attrgetter("exchange.step"), _step_cell, most=40),
+    Field("LEAVES", attrgetter("exchange.size"), count, right=True, rank=2),
+    *COSTS,
+)
+TRACE_FIELDS = Fields[Listed](Field("AT", attrgetter("exchange.ended_ms"), clock), *PAIR, *COSTS)
 LAST = "last"
 """The row that always stands for the newest exchange."""
 TREE_KEYS = (
@@ -125,11 +158,13 @@ class Repair(Page):
         """
         yield Text(id="progress")
         yield Text(id="trees", classes="frame")
-        yield KeyTable(TRACE_COLUMNS, id="traces", empty="none yet", opens="partition")
+        yield KeyTable(TRACE_FIELDS.columns, id="traces", empty="none yet", opens="partition")
         yield Text(id="sum")
-        yield KeyTable(NODE_COLUMNS, id="by-node", empty="no node has answered yet", opens="node")
         yield KeyTable(
-            EXCHANGE_COLUMNS,
+            NODE_FIELDS.columns, id="by-node", empty="no node has answered yet", opens="node"
+        )
+        yield KeyTable(
+            EXCHANGE_FIELDS.columns,
             id="walks",
             empty="No exchange is running. Nodes compare their replicas in the background.",
             opens="partition",
@@ -162,7 +197,12 @@ class Repair(Page):
         progress.show(lines)
         if self.drawn:
             newest_first = enumerate(reversed(view.traces))
-            rows = [trace_row(seen, "" if at else LAST) for at, seen in newest_first]
+            rows = [
+                TRACE_FIELDS.row(
+                    trace_key(seen) if at else LAST, Listed(seen.trace.node, seen.trace)
+                )
+                for at, seen in newest_first
+            ]
             self.query_one("#traces", KeyTable).show(rows)
             self._show_trees()
         else:
@@ -238,8 +278,15 @@ class Repair(Page):
     def _show_counters(self, view: ClusterView) -> None:
         exchanges = running(view)
         self.query_one("#sum", Text).show([summary_line(view, len(exchanges))])
-        self.query_one("#by-node", KeyTable).show([node_row(row) for row in view.rows])
-        walks = [exchange_row(node, exchange) for node, exchange in exchanges]
+        self.query_one("#by-node", KeyTable).show(
+            [NODE_FIELDS.row(row.id, row) for row in view.sorted_rows]
+        )
+        walks = [
+            EXCHANGE_FIELDS.row(
+                f"{exchange.partition} {node} {exchange.peer}", Listed(node, exchange)
+            )
+            for node, exchange in exchanges
+        ]
         self.query_one("#walks", KeyTable).show(walks)
         self._share_out(len(view.rows), len(exchanges))
         events = self.query_one("#repaired", Text)
@@ -305,70 +352,6 @@ def summary_line(view: ClusterView, exchanges: int) -> Line:
     )
 
 
-def node_row(row: NodeRow) -> table.Row:
-    """Return the table row of a node."""
-    report = row.current
-    repair = report.repair if report is not None else None
-    if report is None or repair is None:
-        word = "silent" if report is None else "-"
-        return table.Row(row.id, (show(row.id), (word, "dim"), *("-",) * 10))
-    oldest = span(report.wall_ms - repair.oldest_ms) if repair.oldest_ms else "not yet"
-    tone = "warn" if repair.paused else "good" if repair.active else "plain"
-    return table.Row(
-        row.id,
-        (
-            show(row.id),
-            (repair_word(repair), tone),
-            count(repair.waiting),
-            count(repair.exchanges),
-            count(repair.nodes_compared),
-            count(repair.keys_compared),
-            count(repair.keys_repaired),
-            size(repair.bytes_sent),
-            oldest,
-            (count(report.needs_repair), "warn" if report.needs_repair else "plain"),
-            (count(repair.failed), "warn" if repair.failed else "plain"),
-            (count(report.recovering), "warn" if report.recovering else "plain"),
-        ),
-    )
-
-
-def exchange_row(node: str, exchange: ExchangeView) -> table.Row:
-    """Return the table row of a running exchange, with its step in the hash tree."""
-    depth = STEPS.index(exchange.step) + 1 if exchange.step in STEPS else 0
-    step = "■" * depth + "□" * (len(STEPS) - depth) + f" {exchange.step}"
-    return table.Row(
-        f"{exchange.partition} {node} {exchange.peer}",
-        (
-            str(exchange.partition),
-            f"{show(node)} > {show(exchange.peer)}",
-            (step, "accent"),
-            count(exchange.size),
-            count(exchange.nodes_compared),
-            count(exchange.keys_compared),
-            (count(exchange.keys_repaired), "good" if exchange.keys_repaired else "plain"),
-            size(exchange.bytes_sent),
-        ),
-    )
-
-
 def trace_key(seen: SeenTrace) -> str:
     """Return what tells an exchange from all others."""
     return f"{seen.trace.partition} {seen.trace.node} {seen.trace.peer} {seen.trace.ended_ms}"
-
-
-def trace_row(seen: SeenTrace, key: str = "") -> table.Row:
-    """Return the table row of an exchange that has ended."""
-    trace = seen.trace
-    return table.Row(
-        key or trace_key(seen),
-        (
-            clock(trace.ended_ms),
-            str(trace.partition),
-            f"{show(trace.node)} > {show(trace.peer)}",
-            count(trace.nodes_compared),
-            count(trace.keys_compared),
-            (count(trace.keys_repaired), "good" if trace.keys_repaired else "plain"),
-            size(trace.bytes_sent),
-        ),
-    )

@@ -265,7 +265,7 @@ class RingScreen(Page):
 
     def action_choose(self, by: int) -> None:
         """Select the next node, or the previous one. After the last one comes none, if all fit."""
-        rows = self.board.view.rows
+        rows = self.board.view.sorted_rows
         nodes = [""] * (len(rows) <= DOZEN) + [str(row.id) for row in rows]
         at = nodes.index(self._node) if self._node in nodes else 0
         self._node = nodes[(at + by) % len(nodes)]

@@ -13,6 +13,7 @@ change.py     the ring before and after a change of members
 exchanges.py  the bar of the repair, and one exchange with its caption
 healing.py    the panels of hints and of Merkle repair
 play.py       the requests and the replicas of the screen `play`
+nodetable.py  the columns of the tables of nodes
 help.py       the keys of a page, and what its words mean, from `words.py`
 figures.py    numbers, sizes and times in the form people read
 summary.py    a whole recording in figures

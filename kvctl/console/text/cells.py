@@ -72,13 +72,13 @@ def legend(view: ClusterView, width: int, *, colour: bool) -> Line:
     """Explain which colour or letter is which node."""
     spans: list[Cell] = []
     used, tones = 0, colours([row.id for row in view.rows])
-    for i, row in enumerate(view.rows):
+    for i, row in enumerate(view.sorted_rows):
         away = "" if row.shown_state == "up" else f" {row.shown_state}"
         text = f" {show(row.id)}{away}  "
         if used + len(text) > width - 5:
             spans.append((f"+{len(view.rows) - i}", "dim"))
             break
         used += len(text) + 1
-        spans.append(("▇", tones[row.id]) if colour else letter(i))
+        spans.append(("▇", tones[row.id]) if colour else letter(view.rows.index(row)))
         spans.append((text, "bad" if "down" in away else "warn" if away else "plain"))
     return tuple(spans)

@@ -15,6 +15,7 @@ from kvctl.console.text.figures import UNKNOWN, count, rate, size, took
 from kvctl.console.widgets.table import Column, Row
 from kvctl.console.widgets.tones import Cell
 from kvctl.facts.diagnosis.timeline import combined, latency_ms, per_second, typical
+from kvctl.output import natural_key
 from kvnode.protocol.measurements import FIRST, LinkFigures, NodeSample, Timing
 
 MARK = "▲"
@@ -125,7 +126,8 @@ def _rows(subjects: Mapping[str, object], measures: Sequence[Measure]) -> list[R
     ]
     marked: list[Row] = []
     plain: list[Row] = []
-    for name, values in figures.items():
+    for name in sorted(figures, key=natural_key):
+        values = figures[name]
         cells = list(map(_cell, measures, values, usual))
         has_mark = any(isinstance(cell, tuple) for cell in cells)
         (marked if has_mark else plain).append(Row(name, (name, *cells), (name, *values)))

@@ -34,7 +34,7 @@ def progress_line(view: ClusterView, width: int) -> Line:
         return ((" no node answers: the state of the repair is not known", "warn"),)
     known = [(p.at_ms, p.exchanges_left) for p in view.points if p.exchanges_left is not None]
     progress = repair_progress(known)
-    silent = [show(row.id) for row in view.rows if not row.fresh]
+    silent = [show(row.id) for row in view.sorted_rows if not row.fresh]
     paused = any(report.repair is not None and report.repair.paused for report in reports)
     if progress is None:
         share, text = 1.0, "paused" if paused else "no known difference"

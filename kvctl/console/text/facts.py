@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from textwrap import wrap
 
 from kvctl.console.model.troubles import end_text
-from kvctl.console.model.view import ClusterView, NodePoint, NodeRow, Point
+from kvctl.console.model.view import ClusterView, NodePoint, NodeRow, Point, fault_name
 from kvctl.console.text.figures import age, count, rate, size, span, took
 from kvctl.console.widgets.tones import Cell, Line
 from kvctl.facts.tombstones import tombstones_text
@@ -49,7 +49,7 @@ def fact_lines(row: NodeRow, now_ms: int, width: int) -> list[Line]:
             process += f", pid {row.process.pid}"
         lines += fact("process", process, width, "plain" if row.process.state == "runs" else "bad")
     for each in row.faults:
-        text = f"{each.id} {each.kind} {each.target}, ends {end_text(each, now_ms)}"
+        text = f"{each.id} {fault_name(each.kind)} {each.target}, ends {end_text(each, now_ms)}"
         lines += fact("fault", text, width, "warn")
     if report is None:
         return [*lines, *fact("report", "none since this console was opened", width, "warn")]

@@ -40,7 +40,7 @@ def first_fitting(forms: Sequence[Line], width: int) -> Line:
 
 def handoff_title(view: ClusterView) -> str:
     """The title, which names the nodes whose hints cannot be counted."""
-    silent = [show(row.id) for row in view.rows if not row.fresh]
+    silent = [show(row.id) for row in view.sorted_rows if not row.fresh]
     if not silent:
         return "Hints"
     names = ",".join(silent) if len(silent) <= 3 else f"{len(silent)} nodes"

@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import groupby
 
+from msgspec.structs import replace
+
 from kvctl.console.model.view import ClusterView, NodeRow
 from kvctl.console.widgets.pane import LazyLines
 from kvctl.console.widgets.tones import Cell, Line
@@ -49,6 +51,7 @@ def width_of(view: ClusterView) -> int:
 
 def matrix(view: ClusterView) -> LazyLines:
     """Return the header, and one line for each observer."""
+    view = replace(view, rows=tuple(view.sorted_rows))
     return LazyLines(
         len(view.rows) + 1, lambda at: _line(view, view.rows[at - 1], at - 1) if at else _head(view)
     )

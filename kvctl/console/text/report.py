@@ -12,7 +12,7 @@ from html import escape
 from math import log10
 from typing import NamedTuple
 
-from kvctl.console.model.view import Point
+from kvctl.console.model.view import Point, fault_name
 from kvctl.console.text.figures import clock, count, rate, share, took
 from kvctl.console.text.summary import Summary, thinned
 from kvctl.facts.health import span
@@ -121,7 +121,7 @@ def _faults(found: Summary) -> str:
     rows = [
         (
             _text(w.id),
-            _text(w.kind),
+            _text(fault_name(w.kind)),
             _text(w.target),
             clock(w.since_ms),
             clock(w.until_ms) if w.until_ms else "still active",
@@ -215,7 +215,7 @@ def _plots(found: Summary) -> Iterator[str]:
 def _fault_windows(found: Summary) -> Iterator[str]:
     for window in found.windows:
         left, right = _x(found, window.since_ms), _x(found, window.until_ms or found.until_ms)
-        kind = _text(window.kind)
+        kind = _text(fault_name(window.kind))
         yield (
             f"<rect x={left:.1f} y={TOP} width={max(1.0, right - left):.1f} height={INNER} "
             f"fill='#f0a030' fill-opacity=.16><title>{kind} {_text(window.target)}</title></rect>"

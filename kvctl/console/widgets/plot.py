@@ -13,7 +13,7 @@ from msgspec import Struct
 from rich.segment import Segment
 from textual.strip import Strip
 
-from kvctl.console.model.view import Window
+from kvctl.console.model.view import Window, fault_name
 from kvctl.console.text.figures import clock, round_span
 from kvctl.console.widgets.tones import DIM, FAULT, Toned, clean, fit
 
@@ -245,13 +245,14 @@ class Plot(Toned):
             for window, (first, _), until in zip(
                 windows, ends, [*(e[0] for e in ends[1:]), across + 1], strict=True
             ):
-                size = min(len(window.kind), until - first - 1)
+                kind = clean(fault_name(window.kind))
+                size = min(len(kind), until - first - 1)
                 line[first : first + size] = (
-                    fit(clean(window.kind), size) if size > 3 else line[first : first + size]
+                    fit(kind, size) if size > 3 else line[first : first + size]
                 )
         else:
             ((first, last),) = ends
-            kind = clean(windows[0].kind)
+            kind = clean(fault_name(windows[0].kind))
             text = clean(f"{kind} {windows[0].target}")
             right, left = max(0, across - last - 1), max(0, first - 1)
             if len(text) > max(right, left) >= len(kind):

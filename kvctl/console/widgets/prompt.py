@@ -8,11 +8,11 @@ command.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from textual import events, work
 from textual.binding import BindingType
-from textual.geometry import Size
+from textual.geometry import Offset, Region, Size
 from textual.message import Message
 from textual.reactive import Reactive
 from textual.strip import Strip
@@ -73,6 +73,12 @@ class LineInput(Input, Toned):
     def __init__(self, placeholder: str = "", id: str | None = None) -> None:
         super().__init__(placeholder=placeholder, id=id, compact=True, validate_on=())
         self.cursor_blink = False
+
+    def scroll_to_region(self, region: Region, **options: Any) -> Offset:
+        """Follow the cursor unless it is plainly in sight."""
+        if not self.scroll_x and region.right < self.container_size.width // 2:
+            return Offset()
+        return super().scroll_to_region(region, **options)
 
     def render_line(self, y: int) -> Strip:
         """Draw text that is being typed at its end. Textual draws the rarer states."""

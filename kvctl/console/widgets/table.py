@@ -35,6 +35,7 @@ from kvctl.console.widgets.tones import (
     tone_of,
     widest,
 )
+from kvctl.output import natural_key
 
 MARK, IDLE_MARK, GAP = "▸", "▹", 2
 """The cursor in the panel where keys work, and in the others; the blanks between columns."""
@@ -198,7 +199,8 @@ class KeyTable(Toned, ScrollView, can_focus=True):
         rows = [row for row in self._all if self._wanted(row)]
         if self._sort is not None:
             column = self._sort
-            rows.sort(key=lambda row: _order(row, column), reverse=self._reverse)
+            natural = not (self._columns[column].is_name or self._columns[column].flex)
+            rows.sort(key=lambda row: _order(row, column, natural), reverse=self._reverse)
         top = round(self.scroll_target_y)
         looked_at = top <= self._index < top + max(1, self.size.height - 1)
         was_empty, self._rows = not self._rows, tuple(rows)
@@ -434,9 +436,15 @@ def seen(top: int, visible: int, count: int) -> str:
     return f"{marks} {top + 1}-{last} of {count}"
 
 
-def _order(row: Row, column: int) -> tuple[int, object]:
-    """Sort numbers before text, and unknown values last."""
+def _order(row: Row, column: int, natural: bool) -> tuple[int, object]:
+    """Sort numbers before text, and unknown values last. A `natural` order has n2 before n10; the
+    keys and values of users keep the order of their characters.
+    """
     value = row.order[column] if row.order else text_of(row.cells[column])
     if value is None:
         return (2, 0)
-    return (0, value) if isinstance(value, int | float) else (1, str(value))
+    return (
+        (0, value)
+        if isinstance(value, int | float)
+        else (1, natural_key(str(value)) if natural else str(value))
+    )

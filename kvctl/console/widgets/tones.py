@@ -139,38 +139,47 @@ def cut_middle(name: str, width: int) -> str:
     return head + CUT + tail
 
 
-class Toned(Widget):
+class Cached(Widget):
+    """A widget that keeps its lines until its next refresh. Whenever one widget changes, Textual asks
+    its neighbours for their lines too, and computes their styles again.
+    """
+
+    _rendered: tuple[object, list[Strip]] | None = None
+
+    def refresh(self, *regions: Region, **options: bool) -> Self:
+        """Forget the lines."""
+        self._rendered = None
+        return super().refresh(*regions, **options)
+
+    def notify_style_update(self) -> None:
+        """Forget the lines after a change of theme."""
+        self._rendered = None
+        super().notify_style_update()
+
+    def render_lines(self, crop: Region) -> list[Strip]:
+        """Return the kept lines, if they are for this region."""
+        shape = crop, self.outer_size
+        if self._rendered is None or self._rendered[0] != shape:
+            self._rendered = shape, super().render_lines(crop)
+        return self._rendered[1]
+
+
+class Toned(Cached):
     """A widget that draws text with tones, on a screen that has the `TONE_CLASSES`. The style sheet
     defines how tones look.
     """
 
     _styles_of: dict[str, Style] | None = None
-    _rendered: tuple[object, list[Strip]] | None = None
 
     def notify_style_update(self) -> None:
         """Forget the styles after a change of theme."""
         super().notify_style_update()
         self._styles_of = None
-        self._rendered = None
         self._painted_of.clear()
 
     @cached_property
     def _painted_of(self) -> dict[str, Style]:
         return {}
-
-    def refresh(self, *regions: Region, **options: bool) -> Self:
-        """Forget the rendered lines."""
-        self._rendered = None
-        return super().refresh(*regions, **options)
-
-    def render_lines(self, crop: Region) -> list[Strip]:
-        """Keep the lines until the next refresh. Whenever one widget changes, Textual asks its
-        neighbours for theirs too, and computes their styles again.
-        """
-        shape = crop, self.outer_size
-        if self._rendered is None or self._rendered[0] != shape:
-            self._rendered = shape, super().render_lines(crop)
-        return self._rendered[1]
 
     def tone(self, name: str) -> Style:
         """Return the style of a tone."""

@@ -2,6 +2,7 @@
 
 The check knows only what a user sees. Before a key is delivered, it notes whether that key saves or
 confirms, and what the dialog names. Each change of the stored data must use up one such consent.
+The screen `play` asks for none, and may only write expiring values to keys of its own.
 """
 
 from __future__ import annotations
@@ -22,7 +23,10 @@ from kvctl.client.items import Sibling
 from kvctl.console import periods
 from kvctl.console.elementtable import ElementTable
 from kvctl.console.keymap import SCREEN_TABS
+from kvctl.console.model.sample import Sample
+from kvctl.console.model.view import ClusterView, advance
 from kvctl.console.screens.evidence import EvidencePage
+from kvctl.console.screens.play import Play
 from kvctl.console.widgets.dialogs import Confirm, Form
 from kvctl.console.widgets.editor import ValueEditor
 from kvctl.console.widgets.tones import cut_middle
@@ -144,6 +148,8 @@ class Monkey:
         """How many elements the other client has added to the large collection."""
         self.steps_on_windows = 0
         self.consents = []
+        self.play_writes = 0
+        """The keys for writes that were pressed on the screen `play`, and have not written."""
         self.writes = Counter()
         self.databases = {0}
         self.last_change = {}
@@ -159,6 +165,7 @@ class Monkey:
         self.editor = screen if isinstance(screen, ValueEditor) and stays else None
         if consent := consent_of(self.app, key):
             self.consents.append(consent)
+        self.play_writes += isinstance(screen, Play) and key in ("a", "b", "m")
         await self._forward(event)
 
     def _data(self):
@@ -184,7 +191,15 @@ class Monkey:
             after = self._data()
             pairs = {key: (before.get(key, ()), after.get(key, ())) for key in before | after}
             if changed := {key: pair for key, pair in pairs.items() if pair[0] != pair[1]}:
-                self._check(changed)
+                is_play = getattr(question, "func", question).__module__ == Play.__module__
+                (self._check_play if is_play else self._check)(changed)
+
+    def _check_play(self, changed):
+        (((_, key), (_, values)),) = changed.items()
+        assert re.fullmatch(rb"play:\{[0-9a-f]{12}\}:\d+", key) and self.play_writes
+        assert values and all(value.expires_at for value in values)
+        self.play_writes -= 1
+        self.writes["of play"] += 1
 
     def _check(self, changed):
         for consent in reversed(self.consents):
@@ -264,6 +279,10 @@ class Monkey:
             useful = (f"{rng.choice(ELEMENT_MOVES)} {rng.choice(ELEMENT_WRITES)}",)
         elif getattr(screen, "NAME", "") in ("key", "keys"):
             useful = ("down", "enter", "down enter", "ctrl+d", "e H", "n", "N", "U")
+        elif isinstance(screen, Play):
+            useful = ("a", "b", "a b g m", "c", "c c a", "r w", "right", "n", "I", "v")
+        elif getattr(screen, "NAME", "") == "overview":
+            useful = ("K", "I", "W", "right", "i", "enter", "down", "escape")
         else:
             useful = ("enter", "down", "escape")
         if rng.random() < 0.55:
@@ -309,6 +328,12 @@ class Monkey:
                 await settled(self.pilot)
             await self._step()
 
+    def _show_real_cluster(self):
+        """The writers of `play` go by the ring on the screen."""
+        status = self.kv.admin.status()
+        sample = Sample(at_ms=self.app.view.at_ms, asked=status.asked, reports=status.reports)
+        self.app.feed.show(advance(ClusterView(), sample, status.ring))
+
     async def run(self):
         """Visit the data, and a sixth of the other pages: six seeds in a row cover all."""
         self.app.exit = lambda *_, **__: None  # the palette and the prompt can quit
@@ -323,6 +348,9 @@ class Monkey:
                 await self._visit(f"key {LARGE.decode()}", 5, pauses_s=(0, 1, 1, 1))
             for page in PAGES[self.seed % 6 :: 6]:
                 await self._visit(page, 8)
+            await self._visit("overview", 6)
+            self._show_real_cluster()
+            await self._visit("play", 12, pauses_s=(0, 0.5))
             await self.app.writes.finished()
         finally:
             del self.app.exit

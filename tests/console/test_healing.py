@@ -1,0 +1,103 @@
+"""What the panels of hints and of Merkle repair conclude from successive reports."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl.console.text import healing
+from kvctl.console.widgets.tones import line_width, text_of
+from kvctl.facts.handoff import RESULT_MS, Handoff, handoffs_after
+from kvctl.facts.roots import DIFFERING, EQUAL, UNKNOWN, VALID_MS, RootComparison
+from kvnode.protocol.reports import HintsFor, RootHash
+from tests.harness.kvctl.pilot import CALM, view_of
+from tests.harness.kvctl.reports import report
+
+
+def hints_for(owner, count, delivered=0):
+    return (HintsFor(owner, count, 0, 0, delivered, 0.0, False),) if count else ()
+
+
+def states_of(polls, every_ms=1_000, *, owed=False, new_owners_at=None):
+    """The states of partition 0. A poll has a letter for each owner's root, or `-` if it is silent."""
+    ring, comparison, states = view_of(CALM).ring, RootComparison(), ""
+    for number, roots in enumerate(polls):
+        if number == new_owners_at:
+            ring = replace(ring, epoch=ring.epoch + 1, owners=(*ring.owners[1:], ring.owners[0]))
+        reports = [None] * len(ring.members)
+        hints = hints_for(ring.owner_ids(0)[2], int(owed))
+        for owner, root in zip(ring.owners[0], roots, strict=True):
+            if root != "-":
+                reports[owner] = report(
+                    ring.members[owner].id, roots=(RootHash(0, root.encode()),), hints=hints
+                )
+        states += comparison.update(ring, reports, number * every_ms)[0]
+    return states
+
+
+@pytest.mark.parametrize(
+    ("polls", "options", "states"),
+    [
+        pytest.param("aaa bba bba bbb", {}, "==x=", id="a lost write"),
+        pytest.param("aaa baa bcc ddc ddd", {}, "=====", id="writes under way"),
+        pytest.param("aaa bba bba bbb", {"every_ms": 50}, "====", id="polls in quick succession"),
+        pytest.param("aaa aa- bba bbb", {}, "=??=", id="a silent owner"),
+        pytest.param("bba bba ccd eef", {}, "?xxx", id="writes over a difference"),
+        pytest.param("aaa bbc dde", {"owed": True}, "==x", id="writes on both sides"),
+        pytest.param("aaa bba", {"new_owners_at": 1}, "=?", id="other owners"),
+        pytest.param("aaa bbc dde", {"every_ms": VALID_MS}, "==?", id="never at rest"),
+    ],
+)
+def test_a_partition_is_equal_differing_or_unknown(polls, options, states):
+    assert states_of(polls.split(), **options) == states
+
+
+def holder(count, delivered=0, boot=1):
+    return report(
+        "n1",
+        boot=boot,
+        hints=hints_for("n2", count, delivered),
+        counters={"hints_delivered": delivered},
+    )
+
+
+@pytest.mark.parametrize(
+    ("reports", "waiting_unknown_delivered_total"),
+    [
+        pytest.param([holder(10, 70), holder(4, 76)], (4, 0, 6, 10), id="being delivered"),
+        pytest.param([holder(10), holder(4, 6), holder(0, 10)], (0, 0, 10, 10), id="delivered"),
+        pytest.param([holder(10), None, None], (0, 10, 0, 10), id="silent"),
+        pytest.param([holder(10, 70), holder(0, 70)], (0, 0, 0, 10), id="dropped"),
+        pytest.param([holder(10, 70), None, holder(0, boot=2)], (0, 0, 0, 10), id="wiped"),
+        pytest.param([holder(10, 70), None, holder(7, 3, boot=2)], (7, 0, 3, 10), id="restarted"),
+        pytest.param([holder(10), holder(0, 10), holder(2, 10)], (2, 0, 0, 2), id="a second time"),
+    ],
+)
+def test_only_counted_deliveries_are_progress(reports, waiting_unknown_delivered_total):
+    handoffs, earlier = (), {}
+    for current in reports:
+        handoffs = handoffs_after(handoffs, earlier, {"n1": current}, 0)
+        earlier |= {"n1": current} if current else {}
+    (h,) = handoffs
+    assert (h.waiting, h.unknown, h.delivered, h.total) == waiting_unknown_delivered_total
+    later = handoffs_after(handoffs, earlier, {"n1": reports[-1]}, RESULT_MS)
+    assert bool(later) == bool(h.waiting or h.unknown)
+
+
+@pytest.mark.parametrize(("width", "height"), [(48, 2), (48, 3), (74, 6), (144, 4)])
+def test_one_differing_partition_and_every_owed_node_show_at_each_size(width, height):
+    view = view_of(CALM)
+    assert view.partition_states == UNKNOWN * 256, "this recording has no roots"
+    handoffs = tuple(Handoff(owner=f"n{i}", waiting=100 + i, total=100 + i) for i in range(1, 12))
+    view = replace(
+        view,
+        sample=replace(view.sample, partition_states=DIFFERING + EQUAL * 255),
+        handoffs=handoffs,
+    )
+    lines = [
+        *healing.merkle_lines(view, width, height, ()),
+        *healing.handoff_lines(view, width, height, ()),
+    ]
+    texts = ["".join(map(text_of, line)) for line in lines]
+    assert max(map(line_width, lines)) <= width and texts[0].count("×") == 1
+    assert all(f"{h.owner}:{h.waiting}" in " ".join(texts) for h in handoffs)
