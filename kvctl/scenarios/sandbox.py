@@ -71,9 +71,10 @@ class Sandbox:
 
 @contextmanager
 def inside(temporary: Path) -> Iterator[None]:
-    """Give this process and its commands a temporary home, with the user's own keys in it."""
-    with suppress(OSError, NoHome):
-        shutil.copy(home() / "keys.toml", temporary)
+    """Give this process and its commands a temporary home, with the user's keys and theme."""
+    for file in ("keys.toml", "theme"):
+        with suppress(OSError, NoHome):
+            shutil.copy(home() / file, temporary)
     outside = {name: os.environ.pop(name) for name in [*os.environ] if name.startswith("KVCTL_")}
     os.environ["KVCTL_HOME"] = str(temporary)
     try:

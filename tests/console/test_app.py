@@ -459,7 +459,7 @@ async def test_all_plots_have_one_time_axis() -> None:
         await pilot.press("8")
         await settled(pilot)
         lines = screen_text(app).splitlines()
-        bars = {line.index("━") for line in lines if "partition" in line and "━" in line}
+        bars = {line.index("━") for line in lines if "net split" in line and "━" in line}
         assert len(bars) == 1
         axes = {line.index("now") for line in screen_text(app).splitlines() if "now" in line}
         assert len(axes) == 1

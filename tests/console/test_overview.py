@@ -59,7 +59,7 @@ async def test_faults_act_on_the_node_that_an_arrow_or_a_click_has_marked():
         x, y = next((row.index(" n4 "), y) for y, row in rows if " n4 " in row[:28])
         await pilot.click(offset=(x + 1, y))
         assert "▸n4" in screen_text(app) and table(app, "nodes").cursor_key == "n4"
-        await pilot.press("I", "y", "left", "W", "7", "K")
+        await pilot.press("I", "y", "left", "W", "y", "7", "K")
         assert app.runner.lines == [
             "kvctl fault kill n2",
             "kvctl fault partition n4 n1,n2,n3,n5 --for 5m",

@@ -47,6 +47,13 @@ PAGES = {
 CARTS = {b"cart:1": (b"milk,bread",), b"cart:2": (b"apple", b"pear"), b"cart:3": (b"tea",)}
 
 
+@pytest.fixture(autouse=True)
+def nothing_depends_on_chance_or_the_user(monkeypatch, tmp_path):
+    """The key of `play` is random, and the user may have chosen a theme."""
+    monkeypatch.setattr("secrets.token_hex", lambda size: "5a" * size)
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
+
+
 class Lister(Asker):
     """An asker that lists keys and never answers anything else, so other pages stay as they are when
     they open.

@@ -208,9 +208,11 @@ class ClusterView(Struct, frozen=True, kw_only=True):
         return self.points[-1] if self.points else Point(0)
 
 
-def fault_name(kind: str) -> str:
+def fault_name(kind: str, *, brief: bool = False) -> str:
     """The kind of a fault, for people: a partition alone is a part of the ring."""
-    return "network partition" if kind == "partition" else kind
+    if kind != "partition":
+        return kind
+    return "net split" if brief else "network partition"
 
 
 def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView:

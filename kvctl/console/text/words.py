@@ -126,7 +126,9 @@ WORDS: Mapping[str, Mapping[str, str]] = {
         "CONSUMERS": "the names that the group knows, connected or not.",
         "LAG": "entries that a group has yet to get. For a stream, the highest of its groups.",
         "PENDING": "entries that were delivered, and are not acknowledged.",
-        "EMPTY IN": "when the length or the lag reaches 0 at these rates, or else its trend.",
+        "READ/S": "entries that the consumers of a group get per second.",
+        "backlog": "what a group has not finished: its lag, and its pending entries.",
+        "EMPTY IN": "when the length or the backlog reaches 0 at these rates, or else its trend.",
     },
     "activity": _of("PART")
     | {

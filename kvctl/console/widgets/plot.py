@@ -245,7 +245,7 @@ class Plot(Toned):
             for window, (first, _), until in zip(
                 windows, ends, [*(e[0] for e in ends[1:]), across + 1], strict=True
             ):
-                kind = clean(fault_name(window.kind))
+                kind = clean(fault_name(window.kind, brief=True))
                 size = min(len(kind), until - first - 1)
                 line[first : first + size] = (
                     fit(kind, size) if size > 3 else line[first : first + size]
