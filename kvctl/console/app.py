@@ -54,7 +54,7 @@ from kvctl.console.themes import DAY, NIGHT, SIXTEEN, save_theme, saved_theme
 from kvctl.console.traffic import LOAD, Traffic
 from kvctl.console.widgets.dialogs import Confirm, Consequences, TextDialog
 from kvctl.console.widgets.editor import EDITOR_BYTES_MAX, ValueEditor
-from kvctl.console.widgets.palette import Entry, Palette
+from kvctl.console.widgets.palette import Palette, PaletteEntry
 from kvctl.console.widgets.prompt import LineInput
 from kvctl.console.widgets.screennames import MORE, ScreenNames
 from kvctl.console.widgets.tones import Line, clean
@@ -553,8 +553,8 @@ class Console(App[None]):
         """Open the palette."""
         self._offer("Screens and actions", [*self._palette_entries(self.screen)])
 
-    def _offer(self, title: str, entries: list[Entry]) -> None:
-        def run(entry: Entry | None) -> None:
+    def _offer(self, title: str, entries: list[PaletteEntry]) -> None:
+        def run(entry: PaletteEntry | None) -> None:
             if entry is not None:
                 self.call_later(entry.run)
 
@@ -569,25 +569,30 @@ class Console(App[None]):
             except (OSError, NoHome) as error:
                 self.say(f"the theme cannot be kept for the next start: {error}", "warn")
 
-    def _palette_entries(self, screen: Screen[object]) -> Iterable[Entry]:
+    def _palette_entries(self, screen: Screen[object]) -> Iterable[PaletteEntry]:
         """List all screens, the themes, and the actions of this page."""
         listed = {"command_palette"}
         for tab in keymap.SCREEN_TABS:
             listed.add(f"go('{tab.name}')")
             title = f"{tab.shown_as} {tab.name}".strip().capitalize() + f" ({tab.number})"
-            yield Entry(title, tab.about, partial(self.action_go, tab.name))
+            yield PaletteEntry(title, tab.about, partial(self.action_go, tab.name))
         word, other = ("Light", DAY) if self.current_theme.dark else ("Dark", NIGHT)
-        yield Entry(f"{word} theme", "the choice is kept", partial(self.choose_theme, other.name))
+        yield PaletteEntry(
+            f"{word} theme", "the choice is kept", partial(self.choose_theme, other.name)
+        )
         themes = [
-            Entry(name, "", partial(self.choose_theme, name)) for name in self.available_themes
+            PaletteEntry(name, "", partial(self.choose_theme, name))
+            for name in self.available_themes
         ]
-        yield Entry("Theme", "choose among all themes", partial(self._offer, "Themes", themes))
+        yield PaletteEntry(
+            "Theme", "choose among all themes", partial(self._offer, "Themes", themes)
+        )
         for active in screen.active_bindings.values():
             binding = active.binding
             ours = binding.id and active.enabled and active.node in (screen, self)
             if ours and binding.action not in listed:
                 title = f"{binding.description} ({self.get_key_display(binding)})"
-                yield Entry(title, binding.tooltip, partial(self.simulate_key, binding.key))
+                yield PaletteEntry(title, binding.tooltip, partial(self.simulate_key, binding.key))
 
     def command(self, text: str) -> None:
         """Run what the user typed after a colon: a screen, a key or node to open, or a kvctl

@@ -36,7 +36,7 @@ class Route(NamedTuple):
     w: int
 
 
-class Step(Struct, frozen=True, kw_only=True):
+class CartStep(Struct, frozen=True, kw_only=True):
     """One request and its outcome."""
 
     route: Route
@@ -72,7 +72,7 @@ class Cart:
         """The items that a writer knows of."""
         return self._items.get(writer, ())
 
-    def add(self, client: Client, route: Route) -> list[Step]:
+    def add(self, client: Client, route: Route) -> list[CartStep]:
         """Write what the writer has seen, and one more item."""
         lap, index = divmod(self._added, len(GOODS))
         self._added += 1
@@ -82,7 +82,7 @@ class Cart:
             self._acknowledged.append(item)
         return [step]
 
-    def read(self, client: Client, route: Route) -> list[Step]:
+    def read(self, client: Client, route: Route) -> list[CartStep]:
         """Read the key. The writer's next write replaces what this returns."""
         r = None if route.mode == STRONG else route.r
         try:
@@ -90,22 +90,22 @@ class Cart:
                 self.key, r=r, mode=route.mode, via=route.node, story=True
             )
         except KvError as error:
-            return [Step(route=route, verb=GET, story=error.story, error=error)]
+            return [CartStep(route=route, verb=GET, story=error.story, error=error)]
         values = tuple(sibling.value.decode(errors="replace") for sibling in found.siblings)
         items = tuple(dict.fromkeys(item for value in values for item in value.split(",")))
         self._items[route.writer] = items
         self._contexts[route.writer] = found.context if found.found else ""
         missing = tuple(item for item in self._acknowledged if item not in items)
-        return [Step(route=route, verb=GET, values=values, story=found.story, missing=missing)]
+        return [CartStep(route=route, verb=GET, values=values, story=found.story, missing=missing)]
 
-    def merge(self, client: Client, route: Route) -> list[Step]:
+    def merge(self, client: Client, route: Route) -> list[CartStep]:
         """Read the key, and replace its siblings by their union, if it has any."""
         (read,) = self.read(client, route)
         if len(read.values) < 2:
             return [read]
         return [read, self._put(client, route, MERGE, self.seen_by(route.writer))]
 
-    def _put(self, client: Client, route: Route, verb: str, items: tuple[str, ...]) -> Step:
+    def _put(self, client: Client, route: Route, verb: str, items: tuple[str, ...]) -> CartStep:
         """Replace only what the writer has seen. In mode `strong` that is a compare-and-set."""
         value, context = ",".join(items), self._contexts.get(route.writer) or None
         is_strong = route.mode == STRONG
@@ -124,7 +124,7 @@ class Cart:
                 story=True,
             )
         except KvError as error:
-            return Step(route=route, verb=verb, values=(value,), story=error.story, error=error)
+            return CartStep(route=route, verb=verb, values=(value,), story=error.story, error=error)
         self._items[route.writer] = items
         self._contexts[route.writer] = written.context
-        return Step(route=route, verb=verb, values=(value,), story=written.story)
+        return CartStep(route=route, verb=verb, values=(value,), story=written.story)

@@ -19,7 +19,7 @@ from kvctl.console.page import Page
 from kvctl.console.text.events import LEVEL_TONES
 from kvctl.console.text.figures import clock
 from kvctl.console.widgets.dialogs import TextDialog, fact_table
-from kvctl.console.widgets.fields import Field, Fields, toned
+from kvctl.console.widgets.fields import TableField, TableFields, toned
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import Line
@@ -28,11 +28,11 @@ from kvctl.output import show, utc
 from kvnode.protocol.requests import Event
 
 SHOWN_MAX = 1_000
-FIELDS = Fields[Happening](
-    Field("AT", lambda h: h.at_ms, toned(clock, "dim")),
-    Field("KIND", lambda h: (h.kind, "accent"), most=12),
-    Field("EVENT", lambda h: (h.text, LEVEL_TONES.get(h.level, "plain")), flex=True),
-    Field(
+FIELDS = TableFields[Happening](
+    TableField("AT", lambda h: h.at_ms, toned(clock, "dim")),
+    TableField("KIND", lambda h: (h.kind, "accent"), most=12),
+    TableField("EVENT", lambda h: (h.text, LEVEL_TONES.get(h.level, "plain")), flex=True),
+    TableField(
         "SEEN BY",
         lambda h: (",".join(map(show, h.told_by)), "dim"),
         order=lambda h: len(h.told_by),

@@ -23,7 +23,7 @@ from kvctl.console.orders import SCENARIO, fault_command, fault_kinds
 from kvctl.console.page import Page
 from kvctl.console.text.figures import clock, span
 from kvctl.console.widgets.dialogs import NAME, TextDialog, fact_table
-from kvctl.console.widgets.fields import Field, Fields, toned
+from kvctl.console.widgets.fields import TableField, TableFields, toned
 from kvctl.console.widgets.orderform import Draft, OrderForm
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.table import KeyTable
@@ -39,24 +39,26 @@ class Active(NamedTuple):
     now_ms: int
 
 
-FIELDS = Fields[Active](
-    Field("ID", lambda a: a.fault.id, show, most=12),
-    Field("KIND", lambda a: a.fault.kind, toned(fault_name, "bad")),
-    Field("TARGET", lambda a: a.fault.target, show, most=40),
-    Field("VALUE", lambda a: a.fault.value or None, show, most=18),
-    Field("SINCE", lambda a: a.fault.since, clock),
-    Field("ENDS", lambda a: end_text(*a), order=lambda a: a.fault.expires, most=24),
-    Field("STATE", lambda a: (a.fault.state, "warn" if a.fault.state == ACTIVE else "bad"), rank=1),
-    Field("ON", lambda a: ",".join(map(show, a.fault.nodes)), flex=True, rank=1),
+FIELDS = TableFields[Active](
+    TableField("ID", lambda a: a.fault.id, show, most=12),
+    TableField("KIND", lambda a: a.fault.kind, toned(fault_name, "bad")),
+    TableField("TARGET", lambda a: a.fault.target, show, most=40),
+    TableField("VALUE", lambda a: a.fault.value or None, show, most=18),
+    TableField("SINCE", lambda a: a.fault.since, clock),
+    TableField("ENDS", lambda a: end_text(*a), order=lambda a: a.fault.expires, most=24),
+    TableField(
+        "STATE", lambda a: (a.fault.state, "warn" if a.fault.state == ACTIVE else "bad"), rank=1
+    ),
+    TableField("ON", lambda a: ",".join(map(show, a.fault.nodes)), flex=True, rank=1),
 )
-PAST_FIELDS = Fields[Window](
-    Field("ID", lambda w: w.id, show, most=12),
-    Field("KIND", lambda w: w.kind, fault_name),
-    Field("TARGET", lambda w: w.target, show, most=40),
-    Field("FROM", lambda w: w.since_ms, clock),
-    Field("TO", lambda w: w.until_ms, clock),
-    Field("LASTED", lambda w: w.until_ms and w.until_ms - w.since_ms, span, right=True),
-    Field("", lambda _: "", flex=True, rank=3),
+PAST_FIELDS = TableFields[Window](
+    TableField("ID", lambda w: w.id, show, most=12),
+    TableField("KIND", lambda w: w.kind, fault_name),
+    TableField("TARGET", lambda w: w.target, show, most=40),
+    TableField("FROM", lambda w: w.since_ms, clock),
+    TableField("TO", lambda w: w.until_ms, clock),
+    TableField("LASTED", lambda w: w.until_ms and w.until_ms - w.since_ms, span, right=True),
+    TableField("", lambda _: "", flex=True, rank=3),
 )
 KINDS = fault_kinds((), {})
 CAN_INJECT = "What n can inject"

@@ -19,7 +19,7 @@ from kvctl.console.model.view import ClusterView
 from kvctl.console.page import Page
 from kvctl.console.text import cells
 from kvctl.console.text.figures import clock, span, took
-from kvctl.console.widgets.fields import Field, Fields
+from kvctl.console.widgets.fields import TableField, TableFields
 from kvctl.console.widgets.pane import Pane
 from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import COLOURS, Line, Span, fit, joined, wrapped
@@ -27,10 +27,10 @@ from kvctl.facts.health import DOWN, SUSPECT
 from kvctl.facts.news import REPORTS, RESTARTED, News, NewsStep, news_of
 from kvctl.output import natural_key, show, tally
 
-FIELDS = Fields[News](
-    Field("AT", lambda news: news.steps[0].at_ms, clock),
-    Field("NEWS", lambda news: news.text, show, most=40),
-    Field(
+FIELDS = TableFields[News](
+    TableField("AT", lambda news: news.steps[0].at_ms, clock),
+    TableField("NEWS", lambda news: news.text, show, most=40),
+    TableField(
         "KNOWN TO",
         lambda news: ",".join(sorted(news.knowing, key=natural_key)) or None,
         show,

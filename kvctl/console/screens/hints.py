@@ -24,7 +24,7 @@ from kvctl.console.screens.node import NodePage, glance
 from kvctl.console.text.figures import count, size, span
 from kvctl.console.text.status import WIDE
 from kvctl.console.widgets.dialogs import Form
-from kvctl.console.widgets.fields import Field, Fields, toned
+from kvctl.console.widgets.fields import TableField, TableFields, toned
 from kvctl.console.widgets.pane import Pane
 from kvctl.console.widgets.plot import Plot, Series, picture_of
 from kvctl.console.widgets.table import KeyTable
@@ -44,22 +44,22 @@ class Share(NamedTuple):
 
 
 OWNER_STATES = {True: ("reachable", "good"), False: ("out of reach", "bad")}
-FIELDS = Fields[Share](
-    Field("HOLDER", lambda s: s.held.holder, show, most=20),
-    Field("FOR", lambda s: s.held.hints.owner, show, most=20),
-    Field("HINTS", lambda s: s.held.hints.count, toned(count, "warn"), right=True),
-    Field("SHARE", lambda s: s.share, lambda share: (bar(share, 10), "dim"), rank=3),
-    Field("BYTES", lambda s: s.held.hints.bytes, size, right=True, rank=2),
-    Field("OLDEST", lambda s: s.held.age_ms, span, right=True),
-    Field(
+FIELDS = TableFields[Share](
+    TableField("HOLDER", lambda s: s.held.holder, show, most=20),
+    TableField("FOR", lambda s: s.held.hints.owner, show, most=20),
+    TableField("HINTS", lambda s: s.held.hints.count, toned(count, "warn"), right=True),
+    TableField("SHARE", lambda s: s.share, lambda share: (bar(share, 10), "dim"), rank=3),
+    TableField("BYTES", lambda s: s.held.hints.bytes, size, right=True, rank=2),
+    TableField("OLDEST", lambda s: s.held.age_ms, span, right=True),
+    TableField(
         "RATE",
         lambda s: s.held.hints.per_s,
         lambda per_s: (f"{per_s:,.0f}/s", "good") if per_s else ("-", "dim"),
         right=True,
     ),
-    Field("LEFT", lambda s: left_s(s.held), lambda left: span(left * 1000 + 999), right=True),
-    Field("DELIVERED", lambda s: s.held.hints.delivered, count, right=True, rank=4),
-    Field("OWNER IS", lambda s: OWNER_STATES[s.held.hints.reachable], flex=True, rank=1),
+    TableField("LEFT", lambda s: left_s(s.held), lambda left: span(left * 1000 + 999), right=True),
+    TableField("DELIVERED", lambda s: s.held.hints.delivered, count, right=True, rank=4),
+    TableField("OWNER IS", lambda s: OWNER_STATES[s.held.hints.reachable], flex=True, rank=1),
 )
 ACTS = (
     Key(

@@ -35,7 +35,7 @@ from kvctl.console.screens.item import ItemPage
 from kvctl.console.screens.key import KeyPage
 from kvctl.console.text import values
 from kvctl.console.text.figures import age, clock, size
-from kvctl.console.widgets.fields import Field, Fields
+from kvctl.console.widgets.fields import TableField, TableFields
 from kvctl.console.widgets.pane import Pane, Text
 from kvctl.console.widgets.table import KeyTable, Row
 from kvctl.console.widgets.tones import Cell, Line, clean, cut_middle
@@ -51,7 +51,7 @@ STEP_S = 0.25
 ONE_OWNER = "not all owners answer, so values may be old"
 
 
-class Entry(NamedTuple):
+class KeyEntry(NamedTuple):
     """A key or a prefix in the list."""
 
     name: Cell
@@ -64,19 +64,19 @@ class Entry(NamedTuple):
     summary: str = ""
 
 
-FIELDS = Fields[Entry](
-    Field("KEY", lambda e: e.name, is_name=True),
-    Field("TYPE", lambda e: e.kind),
-    Field("SIZE", lambda e: e.size_text, order=lambda e: e.size, right=True, rank=1),
-    Field("TTL", lambda e: e.ttl, order=lambda e: e.expires_at, right=True),
-    Field(
+FIELDS = TableFields[KeyEntry](
+    TableField("KEY", lambda e: e.name, is_name=True),
+    TableField("TYPE", lambda e: e.kind),
+    TableField("SIZE", lambda e: e.size_text, order=lambda e: e.size, right=True, rank=1),
+    TableField("TTL", lambda e: e.ttl, order=lambda e: e.expires_at, right=True),
+    TableField(
         "SIBLINGS",
         lambda e: e.siblings,
         lambda count: (str(count), "warn") if count > 1 else "",
         right=True,
         rare=True,
     ),
-    Field("VALUE", lambda e: (e.summary, "dim"), flex=True, rank=3),
+    TableField("VALUE", lambda e: (e.summary, "dim"), flex=True, rank=3),
 )
 TTL_AT = [column.title for column in FIELDS.columns].index("TTL")
 ACTS = (
@@ -415,7 +415,7 @@ def _rows_of(page: SearchPage) -> dict[str, tuple[Item | Branch, Row]]:
         key = _branch_id(branch.prefix)
         name = show(branch.prefix)
         count = tally(branch.count, "key") if branch.complete else f"{branch.count}+ keys"
-        entry = Entry(
+        entry = KeyEntry(
             name=(name, "accent"), kind=("prefix", "dim"), size_text=count, size=branch.count
         )
         rows[key] = branch, FIELDS.row(key, entry)
@@ -425,7 +425,7 @@ def _rows_of(page: SearchPage) -> dict[str, tuple[Item | Branch, Row]]:
 def row_of(item: Item) -> Row:
     """The table row of a key, without its time to live."""
     taken = values.bytes_of(item)
-    entry = Entry(
+    entry = KeyEntry(
         name=show(item.key),
         kind=values.type_of(item),
         size_text=size(taken),

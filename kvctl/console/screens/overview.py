@@ -37,7 +37,7 @@ from kvctl.console.text.ringscene import DOZEN, RingScene
 from kvctl.console.text.status import TONES, answer_of
 from kvctl.console.widgets.dialogs import TextDialog, fact_table
 from kvctl.console.widgets.drawing import RingDrawing
-from kvctl.console.widgets.fields import Field, Fields
+from kvctl.console.widgets.fields import TableField, TableFields
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.plot import Plot, Series, picture_of
 from kvctl.console.widgets.table import KeyTable
@@ -62,11 +62,11 @@ ANSWER_LINES_LOW = 2
 PLAY = "plays with one key: siblings, stale reads, quorums"
 PAST = "past incidents"
 """The key of the row that stands for all incidents that have ended."""
-TROUBLE_FIELDS = Fields[Trouble](
-    Field("", lambda trouble: (trouble.level, trouble_tone(trouble)), most=8, rank=1),
-    Field("WHAT", lambda trouble: (trouble.what, trouble_tone(trouble)), most=40),
-    Field("WHY", lambda trouble: trouble.why, flex=True, rank=2),
-    Field("ENDS", lambda trouble: trouble.heals, most=28),
+TROUBLE_FIELDS = TableFields[Trouble](
+    TableField("", lambda trouble: (trouble.level, trouble_tone(trouble)), most=8, rank=1),
+    TableField("WHAT", lambda trouble: (trouble.what, trouble_tone(trouble)), most=40),
+    TableField("WHY", lambda trouble: trouble.why, flex=True, rank=2),
+    TableField("ENDS", lambda trouble: trouble.heals, most=28),
 )
 LEVEL_TONES = {CRITICAL: "bad", DEGRADED: "warn"}
 KEYS = (

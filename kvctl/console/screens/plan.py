@@ -30,7 +30,7 @@ from kvctl.console.text.change import cell_text, change_lines
 from kvctl.console.text.figures import count, size, span
 from kvctl.console.text.ringpicture import RingStyle
 from kvctl.console.widgets import table
-from kvctl.console.widgets.fields import Field, Fields, toned
+from kvctl.console.widgets.fields import TableField, TableFields, toned
 from kvctl.console.widgets.orderform import Draft, OrderForm
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.table import KeyTable
@@ -70,20 +70,20 @@ class Holder(NamedTuple):
     to_take: int
 
 
-FIELDS = Fields[Holder](
-    Field("NODE", lambda h: h.name, most=20),
-    Field("RACK", lambda h: h.rack, show, most=12, rare=True, rank=1),
-    Field("MEMBER", lambda h: (h.state, "plain" if h.state == "normal" else "warn"), rank=3),
-    Field("BEFORE", lambda h: h.before, count, right=True, rank=2),
-    Field("AFTER", lambda h: h.after, count, right=True),
-    Field(
+FIELDS = TableFields[Holder](
+    TableField("NODE", lambda h: h.name, most=20),
+    TableField("RACK", lambda h: h.rack, show, most=12, rare=True, rank=1),
+    TableField("MEMBER", lambda h: (h.state, "plain" if h.state == "normal" else "warn"), rank=3),
+    TableField("BEFORE", lambda h: h.before, count, right=True, rank=2),
+    TableField("AFTER", lambda h: h.after, count, right=True),
+    TableField(
         "MOVES",
         lambda h: (h.after or 0) - (h.before or 0) or None,
         toned("{:+,}".format, "bright"),
         right=True,
         rare=True,
     ),
-    Field(
+    TableField(
         "TO TAKE", lambda h: h.to_take or None, toned(count, "warn"), right=True, rank=1, rare=True
     ),
 )

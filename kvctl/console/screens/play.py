@@ -20,7 +20,7 @@ from kvctl.client.errors import KvError
 from kvctl.console.actions import Action
 from kvctl.console.board import Board
 from kvctl.console.keymap import Key, bindings
-from kvctl.console.model.cart import EVENTUAL, MODES, STRONG, Cart, Route, Step
+from kvctl.console.model.cart import EVENTUAL, MODES, STRONG, Cart, CartStep, Route
 from kvctl.console.model.sampler import wall_ms
 from kvctl.console.model.view import ClusterView
 from kvctl.console.pollingpage import PollingPage
@@ -70,7 +70,7 @@ INTRODUCTION = (
     "Ann and Bob share a shopping cart under one key. Each adds an item to what they last saw of it. "
     "Every step is a real request, and the key expires after an hour."
 )
-Request = Callable[[Cart, Client, Route], list[Step]]
+Request = Callable[[Cart, Client, Route], list[CartStep]]
 
 
 class Play(PollingPage[tuple[Cart, KeyDetails]]):
@@ -84,7 +84,7 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
     def __init__(self, board: Board) -> None:
         super().__init__(board, self._fetch_replicas, POLL_S)
         self.cart = Cart(board.state.db, board.now_ms())
-        self.steps: deque[Step] = deque(maxlen=STEPS_MAX)
+        self.steps: deque[CartStep] = deque(maxlen=STEPS_MAX)
         self._mode = EVENTUAL
         self._quorums: dict[str, int] = {}
         """`r` and `w`, once the user has changed them."""

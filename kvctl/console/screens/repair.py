@@ -24,7 +24,7 @@ from kvctl.console.screens.partition import PartitionPage
 from kvctl.console.text.events import event_lines
 from kvctl.console.text.exchanges import NO_TRACE, exchange_lines, progress_line, refill_lines
 from kvctl.console.text.figures import clock, count, rate, size, span
-from kvctl.console.widgets.fields import Field, Fields, toned
+from kvctl.console.widgets.fields import TableField, TableFields, toned
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import Cell, Line, wrapped
@@ -62,7 +62,7 @@ def _step_cell(step: str) -> Cell:
     return "■" * depth + "□" * (len(STEPS) - depth) + f" {step}", "accent"
 
 
-class Listed(NamedTuple):
+class NodeExchange(NamedTuple):
     """An exchange, running or ended, and the node that began it."""
 
     node: str
@@ -70,37 +70,41 @@ class Listed(NamedTuple):
 
 
 WARNING = toned(count, "warn")
-NODE_FIELDS = Fields[NodeRow](
-    Field("NODE", lambda row: row.id, show, most=20),
-    Field("REPAIR", _repair_state),
-    Field("WAITING", _of_repair("waiting"), count, right=True),
-    Field("EXCHANGES", _of_repair("exchanges"), count, right=True),
-    Field("HASHES", _of_repair("nodes_compared"), count, right=True, rank=4),
-    Field("KEYS", _of_repair("keys_compared"), count, right=True, rank=3),
-    Field("REPAIRED", _of_repair("keys_repaired"), count, right=True),
-    Field("SENT", _of_repair("bytes_sent"), size, right=True, rank=1),
-    Field("OLDEST CHECK", _oldest_check, order=_of_repair("oldest_ms"), right=True),
-    Field("MISSED", lambda row: row.current and row.current.needs_repair, WARNING, right=True),
-    Field("FAILED", _of_repair("failed"), WARNING, right=True, rank=2),
-    Field("RECOVERING", lambda row: row.current and row.current.recovering, WARNING, right=True),
+NODE_FIELDS = TableFields[NodeRow](
+    TableField("NODE", lambda row: row.id, show, most=20),
+    TableField("REPAIR", _repair_state),
+    TableField("WAITING", _of_repair("waiting"), count, right=True),
+    TableField("EXCHANGES", _of_repair("exchanges"), count, right=True),
+    TableField("HASHES", _of_repair("nodes_compared"), count, right=True, rank=4),
+    TableField("KEYS", _of_repair("keys_compared"), count, right=True, rank=3),
+    TableField("REPAIRED", _of_repair("keys_repaired"), count, right=True),
+    TableField("SENT", _of_repair("bytes_sent"), size, right=True, rank=1),
+    TableField("OLDEST CHECK", _oldest_check, order=_of_repair("oldest_ms"), right=True),
+    TableField("MISSED", lambda row: row.current and row.current.needs_repair, WARNING, right=True),
+    TableField("FAILED", _of_repair("failed"), WARNING, right=True, rank=2),
+    TableField(
+        "RECOVERING", lambda row: row.current and row.current.recovering, WARNING, right=True
+    ),
 )
-PAIR: tuple[Field[Listed], ...] = (
-    Field("PARTITION", lambda e: e.exchange.partition, str, right=True),
-    Field("BETWEEN", lambda e: f"{show(e.node)} > {show(e.exchange.peer)}", most=32),
+PAIR: tuple[TableField[NodeExchange], ...] = (
+    TableField("PARTITION", lambda e: e.exchange.partition, str, right=True),
+    TableField("BETWEEN", lambda e: f"{show(e.node)} > {show(e.exchange.peer)}", most=32),
 )
-COSTS: tuple[Field[Listed], ...] = (
-    Field("HASHES", lambda e: e.exchange.nodes_compared, count, right=True),
-    Field("KEYS", lambda e: e.exchange.keys_compared, count, right=True),
-    Field("REPAIRED", lambda e: e.exchange.keys_repaired, toned(count, "good"), right=True),
-    Field("BYTES", lambda e: e.exchange.bytes_sent, size, right=True, rank=1),
+COSTS: tuple[TableField[NodeExchange], ...] = (
+    TableField("HASHES", lambda e: e.exchange.nodes_compared, count, right=True),
+    TableField("KEYS", lambda e: e.exchange.keys_compared, count, right=True),
+    TableField("REPAIRED", lambda e: e.exchange.keys_repaired, toned(count, "good"), right=True),
+    TableField("BYTES", lambda e: e.exchange.bytes_sent, size, right=True, rank=1),
 )
-EXCHANGE_FIELDS = Fields[Listed](
+EXCHANGE_FIELDS = TableFields[NodeExchange](
     *PAIR,
-    Field("STEP", attrgetter("exchange.step"), _step_cell, most=40),
-    Field("LEAVES", attrgetter("exchange.size"), count, right=True, rank=2),
+    TableField("STEP", attrgetter("exchange.step"), _step_cell, most=40),
+    TableField("LEAVES", attrgetter("exchange.size"), count, right=True, rank=2),
     *COSTS,
 )
-TRACE_FIELDS = Fields[Listed](Field("AT", attrgetter("exchange.ended_ms"), clock), *PAIR, *COSTS)
+TRACE_FIELDS = TableFields[NodeExchange](
+    TableField("AT", attrgetter("exchange.ended_ms"), clock), *PAIR, *COSTS
+)
 LAST = "last"
 """The row that always stands for the newest exchange."""
 TREE_KEYS = (
@@ -199,7 +203,7 @@ class Repair(Page):
             newest_first = enumerate(reversed(view.traces))
             rows = [
                 TRACE_FIELDS.row(
-                    trace_key(seen) if at else LAST, Listed(seen.trace.node, seen.trace)
+                    trace_key(seen) if at else LAST, NodeExchange(seen.trace.node, seen.trace)
                 )
                 for at, seen in newest_first
             ]
@@ -283,7 +287,7 @@ class Repair(Page):
         )
         walks = [
             EXCHANGE_FIELDS.row(
-                f"{exchange.partition} {node} {exchange.peer}", Listed(node, exchange)
+                f"{exchange.partition} {node} {exchange.peer}", NodeExchange(node, exchange)
             )
             for node, exchange in exchanges
         ]

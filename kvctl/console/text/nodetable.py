@@ -10,7 +10,7 @@ from typing import NamedTuple
 from kvctl.console.model.view import ClusterView, NodeRow, fault_name
 from kvctl.console.text import cells
 from kvctl.console.text.figures import count, rate, share, size, span, took
-from kvctl.console.widgets.fields import Field, Fields, toned
+from kvctl.console.widgets.fields import TableField, TableFields, toned
 from kvctl.console.widgets.table import Row
 from kvctl.console.widgets.tones import Cell
 from kvctl.render.sparklines import spark
@@ -41,7 +41,7 @@ class ListedNode(NamedTuple):
 
 
 def node_rows(
-    fields: Fields[ListedNode], view: ClusterView, now_ms: int, *, colour: bool
+    fields: TableFields[ListedNode], view: ClusterView, now_ms: int, *, colour: bool
 ) -> list[Row]:
     """A row for each node: those with a trouble first, and otherwise by their names."""
     places = {row.id: place for place, row in enumerate(view.rows)}
@@ -98,7 +98,7 @@ def _owned(node: ListedNode) -> float | None:
     return node.row.partitions / node.view.ring.q if node.view.ring else None
 
 
-NodeField = Field[ListedNode]
+NodeField = TableField[ListedNode]
 STATE = NodeField("ST", lambda n: state_cell(n.row), order=lambda n: n.row.state)
 NAME = NodeField("NODE", lambda n: n.name, order=lambda n: n.row.id, most=20)
 SIDE = NodeField("SIDE", lambda n: n.row.side, toned(str, "bright"), right=True, rare=True)
@@ -111,28 +111,28 @@ SEEN = NodeField("SEEN", lambda n: f"{n.row.seen_by}/{n.row.observers}", right=T
 KEYS = NodeField("KEYS", lambda n: n.report and n.report.keys, count, right=True, rank=2)
 DATA = NodeField("DATA", lambda n: n.report and n.report.value_bytes, size, right=True, rank=4)
 FAULT = NodeField("FAULT", _faults, _note, flex=True, rank=1)
-BRIEF = Fields(STATE, NAME, SIDE, OPS, P99, HINTS, SEEN, KEYS, DATA, FAULT)
-FULL = Fields[ListedNode](
+BRIEF = TableFields(STATE, NAME, SIDE, OPS, P99, HINTS, SEEN, KEYS, DATA, FAULT)
+FULL = TableFields[ListedNode](
     STATE,
     NAME,
     SIDE,
     KEYS,
     DATA,
     HINTS,
-    Field("FOR IT", _owed, toned(count, "warn"), right=True, rank=1),
+    TableField("FOR IT", _owed, toned(count, "warn"), right=True, rank=1),
     OPS,
-    Field("", _throughput, order=lambda n: n.row.point.ops_s, rank=7),
+    TableField("", _throughput, order=lambda n: n.row.point.ops_s, rank=7),
     P99,
-    Field("ERR/S", lambda n: n.row.errors_s, toned(rate, "warn"), right=True, rank=7),
+    TableField("ERR/S", lambda n: n.row.errors_s, toned(rate, "warn"), right=True, rank=7),
     SEEN,
-    Field("PHI", lambda n: n.row.phi, "{:.1f}".format, right=True, rank=8),
-    Field("CPU", lambda n: n.row.cpu, "{:.0%}".format, right=True, rare=True, rank=2),
-    Field("MEMORY", lambda n: n.report and n.report.rss_bytes, size, right=True, rank=3),
-    Field("DISK", lambda n: n.report and n.report.disk_bytes, size, right=True, rank=3),
-    Field("OWNS", _owned, share, right=True, rank=6),
-    Field("UP FOR", lambda n: n.report and n.report.uptime_ms, span, right=True, rank=5),
-    Field("ADDRESS", lambda n: n.row.address, most=24, rank=8),
-    Field("CLIENTS", _clients, count, right=True, rare=True, rank=6),
-    Field("COMMANDS/S", _commands, rate, right=True, rare=True, rank=6),
-    Field("FAULT", _faults_and_silence, _note, flex=True, rank=2),
+    TableField("PHI", lambda n: n.row.phi, "{:.1f}".format, right=True, rank=8),
+    TableField("CPU", lambda n: n.row.cpu, "{:.0%}".format, right=True, rare=True, rank=2),
+    TableField("MEMORY", lambda n: n.report and n.report.rss_bytes, size, right=True, rank=3),
+    TableField("DISK", lambda n: n.report and n.report.disk_bytes, size, right=True, rank=3),
+    TableField("OWNS", _owned, share, right=True, rank=6),
+    TableField("UP FOR", lambda n: n.report and n.report.uptime_ms, span, right=True, rank=5),
+    TableField("ADDRESS", lambda n: n.row.address, most=24, rank=8),
+    TableField("CLIENTS", _clients, count, right=True, rare=True, rank=6),
+    TableField("COMMANDS/S", _commands, rate, right=True, rare=True, rank=6),
+    TableField("FAULT", _faults_and_silence, _note, flex=True, rank=2),
 )

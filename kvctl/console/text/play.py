@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kvctl.client.errors import Conflict
-from kvctl.console.model.cart import EVENTUAL, GET, QUORUM, STRONG, Step
+from kvctl.console.model.cart import EVENTUAL, GET, QUORUM, STRONG, CartStep
 from kvctl.console.model.view import ClusterView
 from kvctl.console.text import cells
 from kvctl.console.text.replicas import KeyDetails
@@ -49,7 +49,7 @@ def node_trouble(view: ClusterView, node: str) -> Cell:
     return (" isolated", "bad") if is_alone else (f" side {row.side}", "dim")
 
 
-def step_lines(step: Step, width: int) -> list[Line]:
+def step_lines(step: CartStep, width: int) -> list[Line]:
     """A request, who answered it, and its outcome: on one line if that fits."""
     route = step.route
     quorum = f"R={route.r}" if step.verb == GET else f"W={route.w}"
@@ -83,7 +83,7 @@ def _answers(story: Story | None) -> Line:
     return line
 
 
-def _outcome(step: Step) -> Line:
+def _outcome(step: CartStep) -> Line:
     if step.error is not None:
         if step.error.applied == "maybe" and step.verb != GET:
             return ("FAILED, may be stored ", "bad"), step.error.message
@@ -106,7 +106,7 @@ def _outcome(step: Step) -> Line:
     return line
 
 
-def log_lines(steps: Sequence[Step], width: int, height: int) -> list[Line]:
+def log_lines(steps: Sequence[CartStep], width: int, height: int) -> list[Line]:
     """The newest requests that fit, each one whole."""
     lines: list[Line] = []
     for step in reversed(steps):

@@ -2,7 +2,7 @@
 
 Promises: a column is sorted by the value that it shows; an unknown value is `-`, and comes last.
 
-    SIZES = Fields[File](Field("SIZE", lambda file: file.bytes, size, right=True), ...)
+    SIZES = TableFields[File](TableField("SIZE", lambda file: file.bytes, size, right=True), ...)
     KeyTable(SIZES.columns).show([SIZES.row(file.name, file) for file in files])
 """
 
@@ -18,7 +18,7 @@ Subject = TypeVar("Subject")
 Form = Callable[[Any], Cell]
 
 
-class Field(Generic[Subject]):
+class TableField(Generic[Subject]):
     """A column, and how it is filled."""
 
     def __init__(
@@ -49,10 +49,10 @@ class Field(Generic[Subject]):
         return cell, value if self._form else text_of(cell)
 
 
-class Fields(Generic[Subject]):
+class TableFields(Generic[Subject]):
     """All columns of a table."""
 
-    def __init__(self, *fields: Field[Subject]) -> None:
+    def __init__(self, *fields: TableField[Subject]) -> None:
         self._fields = fields
         self.columns = tuple(field.column for field in fields)
 

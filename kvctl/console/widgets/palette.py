@@ -22,7 +22,7 @@ from kvctl.console.widgets.tones import TONE_CLASSES, Line, fit, widest
 ROWS = 15
 
 
-class Entry(NamedTuple):
+class PaletteEntry(NamedTuple):
     """One thing that the palette can do."""
 
     title: str
@@ -30,13 +30,13 @@ class Entry(NamedTuple):
     run: Callable[[], object]
 
 
-def matching(entries: Sequence[Entry], text: str) -> list[Entry]:
+def matching(entries: Sequence[PaletteEntry], text: str) -> list[PaletteEntry]:
     """The entries whose title begins with a text, contains it, or has its letters in order, and then
     those whose description contains it.
     """
     wanted = text.strip().casefold()
 
-    def matches(entry: Entry) -> tuple[bool, ...]:
+    def matches(entry: PaletteEntry) -> tuple[bool, ...]:
         title = entry.title.casefold()
         letters = iter(title)
         in_order = all(letter in letters for letter in wanted)
@@ -46,7 +46,7 @@ def matching(entries: Sequence[Entry], text: str) -> list[Entry]:
     return sorted(found, key=lambda entry: matches(entry).index(True))
 
 
-class Palette(ModalScreen[Entry | None]):
+class Palette(ModalScreen[PaletteEntry | None]):
     """Returns the chosen entry, or None."""
 
     COMPONENT_CLASSES: ClassVar[set[str]] = TONE_CLASSES
@@ -60,7 +60,7 @@ class Palette(ModalScreen[Entry | None]):
         Binding("ctrl+home,shift+home", "end(-1)"),
     ]
 
-    def __init__(self, title: str, entries: Sequence[Entry]) -> None:
+    def __init__(self, title: str, entries: Sequence[PaletteEntry]) -> None:
         super().__init__()
         self._heading = title
         self._entries = self._found = entries

@@ -252,7 +252,7 @@ class Plot(Toned):
                 )
         else:
             ((first, last),) = ends
-            kind = clean(fault_name(windows[0].kind))
+            kind = clean(fault_name(windows[0].kind, brief=True))
             text = clean(f"{kind} {windows[0].target}")
             right, left = max(0, across - last - 1), max(0, first - 1)
             if len(text) > max(right, left) >= len(kind):
