@@ -8,6 +8,7 @@ import time
 
 from kvctl import Client
 from kvctl.facts.health import reports_of
+from kvnode.protocol.requests import PauseRepair
 from kvnode.protocol.ring import partition_of
 
 from .crash import Writer, writing
@@ -65,7 +66,8 @@ def tell(stage: Stage) -> None:
 
     stage.say("\nn3 comes back. Nobody does anything; the holders notice, and deliver.")
     earlier = delivered(client)
-    stage.kvctl("fault", "restart", "n3")
+    stage.say("Merkle repair is paused meanwhile, because it would bring the same keys.")
+    restart_without_repair(stage, client, "n3")
     drained = stage.kvctl("wait", "hints-drained", "--timeout", "60s")
     stage.claim(
         "every hint was delivered and forgotten",
@@ -73,6 +75,7 @@ def tell(stage: Stage) -> None:
         and delivered(client) - earlier >= len(theirs)
         and node(stage, "n3")["hints_for_it"] == 0,
     )
+    pause_repair(client, paused=False)
 
     stage.say(
         "\nDoes n3 really have them on its own disk? Kill all the others, and ask n3 alone (R=1)."
@@ -84,6 +87,19 @@ def tell(stage: Stage) -> None:
     client.close()
     stage.kvctl("fault", "heal", "--all", show=False)
     stage.wait("all nodes up", stage.all_up)
+
+
+def pause_repair(client: Client, *, paused: bool) -> None:
+    """Pause or resume Merkle repair on the nodes that run."""
+    timeout = 0.5 if paused else 10.0  # before the restart one node is dead
+    client.admin.ask_each(lambda rid, _: PauseRepair(rid, paused), None, timeout)
+
+
+def restart_without_repair(stage: Stage, client: Client, name: str) -> None:
+    """Start a dead node while repair is paused. The node itself can be told only once it runs."""
+    pause_repair(client, paused=True)
+    stage.must("fault", "restart", name)
+    pause_repair(client, paused=True)
 
 
 def delivered(client: Client) -> int:

@@ -78,16 +78,16 @@ class FilmConsole(Console):
 
     async def _shoot(self, cue: Cue) -> None:
         before, self.cue = self.cue, cue
-        if cue.caption != before.caption and not (cue.last or cue.key):
+        if cue.caption != before.caption and not cue.last:
             self._write_line(cue.caption)
         if self.printer is not None and not cue.still:
             return
         if cue.screen != before.screen or self.printer is not None:
             if cue.screen.startswith("key "):
-                self.action_go("keys")  # the tab to which that page belongs
+                self.show_screen("keys")  # the tab to which that page belongs
             self.show_screen(cue.screen)
-        if cue.key:
-            self.screen.post_message(events.Key(cue.key, None))
+        if cue.action:
+            await self.screen.run_action(cue.action)
         self._renew()
         if cue.awaits:
             await self._catch_up(cue.awaits)

@@ -23,8 +23,8 @@ class Cue(Struct, frozen=True, kw_only=True):
     """The command that has led to it."""
     screen: str = "overview"
     """As typed after a colon."""
-    key: str = ""
-    """A key to press on that screen."""
+    action: str = ""
+    """An action of that screen, as its key would run it."""
     awaits: str = ""
     """A pattern that the screen has once it is up to date."""
     seconds: float = 0.0
