@@ -506,15 +506,11 @@ class Console(App[None]):
     def action_fault(self, kind: str) -> None:
         """Inject a fault into the marked node."""
         node = self.screen.marked_node if isinstance(self.screen, Page) else ""
-        others = ",".join(row.id for row in self.view.sorted_rows if row.id != node)
-        if not node:
-            self.say("no node is marked", "warn")
-        elif kind != PARTITION:
-            self.act(Action(("fault", kind, node)))
-        elif others:
-            self.act(Action(("fault", kind, node, others, "--for", ISOLATED_FOR)))
+        if node:
+            duration = ("--for", ISOLATED_FOR) if kind == PARTITION else ()
+            self.act(Action(("fault", kind, node, *duration)))
         else:
-            self.say(f"{node} is the only node, so there is none to isolate it from", "warn")
+            self.say("no node is marked", "warn")
 
     def action_heal_all(self) -> None:
         """Heal all faults."""

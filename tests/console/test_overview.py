@@ -62,7 +62,7 @@ async def test_faults_act_on_the_node_that_an_arrow_or_a_click_has_marked():
         await pilot.press("I", "y", "left", "W", "y", "7", "K")
         assert app.runner.lines == [
             "kvctl fault kill n2",
-            "kvctl fault partition n4 n1,n2,n3,n5 --for 5m",
+            "kvctl fault partition n4 --for 5m",
             "kvctl fault lose-writes n3",
         ]
 

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from kvctl.console.model.history import clock_offset_ms
 from kvctl.console.model.sample import GONE, HELD, cluster_report
-from kvctl.console.model.view import ClusterView, NodeRow, fault_name
+from kvctl.console.model.view import ClusterView, NodeRow, fault_name, node_list
 from kvctl.facts.differences import known
 from kvctl.facts.health import DOWN, SUSPECT, Held, span
 from kvctl.facts.quorums import Quorums, side_text
@@ -114,7 +114,7 @@ def availability_of(view: ClusterView) -> Availability:
 def _split(quorums: Quorums, q: int) -> Availability:
     first, *others = quorums.sides
     served = [side_text(first.nodes, first.served, q)]
-    served += [f"{','.join(side.nodes)} can serve {side.served}" for side in others]
+    served += [f"{node_list(side.nodes)} can serve {side.served}" for side in others]
     return Availability("SPLIT", DEGRADED, f"{', '.join(served)}; {quorums.puts_text}")
 
 
@@ -180,7 +180,11 @@ def _diagnosed(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
     cluster_ms = max(view.diagnosis.until_ms, now_ms + clock_offset_ms(view))
     repeats: Counter[str] = Counter()
     for note in view.diagnosis.notes:
-        what = f"{note.rule}: {', '.join(note.subjects)}" if note.subjects else note.rule
+        what = (
+            f"{note.rule}: {', '.join(sorted(note.subjects, key=natural_key))}"
+            if note.subjects
+            else note.rule
+        )
         if note.injected:
             what += " (injected)"
         repeats[what] += 1
@@ -253,7 +257,7 @@ def _sides(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
     yield Trouble(
         key="split",
         level=DEGRADED,
-        what=f"the network is split: {' | '.join(','.join(side.nodes) for side in sides)}",
+        what=f"the network is split: {' | '.join(node_list(side.nodes) for side in sides)}",
         why=why,
         heals=heals,
         command=command,

@@ -10,7 +10,7 @@ clock.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 from msgspec import Struct
@@ -26,7 +26,7 @@ from kvctl.facts.health import DOWN, UP, Held, held, sights
 from kvctl.facts.quorums import Quorums, quorums_of
 from kvctl.facts.roots import DIFFERING, EQUAL, UNKNOWN
 from kvctl.facts.shape import settled
-from kvctl.output import natural_key
+from kvctl.output import natural_key, show
 from kvctl.render.faults import Listed, of_nodes
 from kvctl.render.merkle import keys_covered
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
@@ -206,6 +206,11 @@ class ClusterView(Struct, frozen=True, kw_only=True):
     def point(self) -> Point:
         """The newest figures."""
         return self.points[-1] if self.points else Point(0)
+
+
+def node_list(nodes: Iterable[str], separator: str = ",") -> str:
+    """Names of nodes for people, with n2 before n10."""
+    return separator.join(map(show, sorted(nodes, key=natural_key)))
 
 
 def fault_name(kind: str, *, brief: bool = False) -> str:

@@ -14,7 +14,7 @@ from textual.widget import Widget
 
 from kvctl.console.actions import Action
 from kvctl.console.keymap import Key, bindings
-from kvctl.console.model.view import ClusterView
+from kvctl.console.model.view import ClusterView, node_list
 from kvctl.console.page import Page
 from kvctl.console.text.events import LEVEL_TONES
 from kvctl.console.text.figures import clock
@@ -34,7 +34,7 @@ FIELDS = TableFields[Happening](
     TableField("EVENT", lambda h: (h.text, LEVEL_TONES.get(h.level, "plain")), flex=True),
     TableField(
         "SEEN BY",
-        lambda h: (",".join(map(show, h.told_by)), "dim"),
+        lambda h: (node_list(h.told_by), "dim"),
         order=lambda h: len(h.told_by),
         most=20,
         rank=1,
@@ -101,11 +101,11 @@ class Events(Page):
         if one is not None:
             facts = {
                 "at": utc(one.at_ms) or "-",
-                "about": ", ".join(map(show, one.nodes)),
+                "about": node_list(one.nodes, ", "),
                 "kind": one.kind,
                 "level": one.level,
                 "event": one.text,
-                "seen by": ", ".join(map(show, one.told_by)),
+                "seen by": node_list(one.told_by, ", "),
             }
             self.app.push_screen(TextDialog("Event", fact_table(facts, self.size.width - 20)))
 

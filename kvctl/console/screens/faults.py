@@ -18,7 +18,7 @@ from textual.widget import Widget
 from kvctl.console.actions import Action
 from kvctl.console.keymap import Key, bindings
 from kvctl.console.model.troubles import end_text
-from kvctl.console.model.view import ClusterView, Window, fault_name
+from kvctl.console.model.view import ClusterView, Window, fault_name, node_list
 from kvctl.console.orders import SCENARIO, fault_command, fault_kinds
 from kvctl.console.page import Page
 from kvctl.console.text.figures import clock, span
@@ -49,7 +49,7 @@ FIELDS = TableFields[Active](
     TableField(
         "STATE", lambda a: (a.fault.state, "warn" if a.fault.state == ACTIVE else "bad"), rank=1
     ),
-    TableField("ON", lambda a: ",".join(map(show, a.fault.nodes)), flex=True, rank=1),
+    TableField("ON", lambda a: node_list(a.fault.nodes), flex=True, rank=1),
 )
 PAST_FIELDS = TableFields[Window](
     TableField("ID", lambda w: w.id, show, most=12),
@@ -167,7 +167,7 @@ class Faults(Page):
                 "since": utc(fault.since) or "-",
                 "ends": end_text(fault, self.board.now_ms()),
                 "state": fault.state,
-                "on": ", ".join(fault.nodes),
+                "on": node_list(fault.nodes, ", "),
                 "heal it": suggest("kvctl fault heal {}", fault.id),
             }
             self.app.push_screen(TextDialog("Fault", fact_table(facts, self.size.width - 20)))

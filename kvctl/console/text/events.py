@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from kvctl.console.model.view import node_list
 from kvctl.console.text.figures import clock
 from kvctl.console.widgets.tones import Line
 from kvctl.facts.happenings import ERROR, WARNING, Happening, happening, happenings
@@ -33,9 +34,9 @@ def event_line(event: Event) -> Line:
 
 
 def _line(one: Happening) -> Line:
-    told_by = ",".join(one.told_by)
+    told_by = node_list(one.told_by)
     # What `kvctl` did it has not seen, and who lost whom in a split is in the text.
-    known = one.told_by == ("kvctl",) or one.text.startswith(f"{told_by} ")
+    known = one.told_by == ("kvctl",) or one.text.startswith(",".join(one.told_by) + " ")
     return (
         (f"{clock(one.at_ms)} ", "dim"),
         (f"{one.kind:<{KIND}.{KIND}} ", "accent"),

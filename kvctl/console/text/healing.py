@@ -148,6 +148,13 @@ def merkle_lines(view: ClusterView, width: int, height: int, advice: Line) -> li
     states, repairs = view.partition_states, recent_repairs(view)
     if not states:
         return [(("unknown: no node answers", "dim"),)]
+    if DIFFERING in states:
+        text = (
+            "repair waits until the split ends"
+            if view.quorums.split
+            else "the roots differ; an exchange will find the keys"
+        )
+        advice = ((text, "dim"),)
     result = _result(repairs[-1], view.at_ms, width) if repairs else advice
     counts = [
         (MARKS[state], f"{count(states.count(state))} {word}")

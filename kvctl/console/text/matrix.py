@@ -12,7 +12,7 @@ from itertools import groupby
 
 from msgspec.structs import replace
 
-from kvctl.console.model.view import ClusterView, NodeRow
+from kvctl.console.model.view import ClusterView, NodeRow, node_list
 from kvctl.console.widgets.pane import LazyLines
 from kvctl.console.widgets.tones import Cell, Line
 from kvctl.output import show
@@ -37,7 +37,7 @@ def legend(view: ClusterView) -> str:
     """Explain the cells, or name the sides of a split: they are what the cells show then."""
     if view.quorums.split:
         sides = enumerate(view.quorums.sides, 1)
-        return "  ".join(f"side {i}: {show(','.join(side.nodes))}" for i, side in sides)
+        return "  ".join(f"side {i}: {node_list(side.nodes)}" for i, side in sides)
     if in_words(view):
         return "state and phi, the suspicion level"
     return "· up  ▒ suspect  █ down  ? unknown"

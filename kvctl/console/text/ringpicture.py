@@ -20,6 +20,7 @@ from collections.abc import Sequence
 from itertools import pairwise, product
 from typing import NamedTuple
 
+from kvctl.console.model.view import node_list
 from kvctl.console.text.bands import band_pixels, fair_sample, marked_arcs
 from kvctl.console.text.canvas import XY, Canvas, between
 from kvctl.console.text.figures import count
@@ -412,7 +413,9 @@ def _sides(canvas: Canvas, scene: RingScene, circles: Sequence[Circle]) -> None:
         lost = scene.ring.q - side.served
         served = f"no quorum: {lost} of {scene.ring.q}" if lost else "a quorum everywhere"
         hints = sum(scene.rows[node].point.hints for node in side.nodes)
-        names = ",".join(map(show, side.nodes))
+        names = node_list(side.nodes)
+        if width_of(f"side {i + 1}: {names}") > width - 2:
+            names = counted(len(side.nodes), "node")
         canvas.label(foot, _short(f"side {i + 1}: {names}", width - 2), "bright")
         canvas.label(foot, served, "bad" if lost else "good", 1)
         canvas.label(foot, f"keeps {counted(hints, 'hint')}" if hints else "", "dim", 2)
