@@ -167,6 +167,9 @@ class Console(App[None]):
             self.register_theme(theme)
         chosen = saved_theme()
         self.theme = chosen if chosen in self.available_themes else NIGHT.name
+        self.stylesheet.set_variables(self.get_css_variables())
+        self._first_theme = self.theme
+        """The theme for which the styles are parsed at the start; empty once another was used."""
         for name, page in SCREENS.items():
             self.add_mode(name, partial(page, self))
         self.feed = feed
@@ -213,6 +216,12 @@ class Console(App[None]):
                     show=False,
                     key_display=key.shown_as,
                 )
+
+    def refresh_css(self, animate: bool = True) -> None:
+        """Do not parse the styles a second time for the first theme, as Textual would."""
+        if self.theme != self._first_theme:
+            self._first_theme = ""
+            super().refresh_css(animate)
 
     def on_load(self) -> None:
         """Start tasks lazily on every Python. From 3.12 on Textual starts them eagerly, and then an
