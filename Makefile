@@ -21,7 +21,7 @@ setup: .venv/.done  ## make .venv, with all that the project needs
 	@$(CHECK_PYTHON)
 	@echo 'Installing kvctl into .venv. To use it afterwards: . .venv/bin/activate'
 	@$(PYTHON) -m venv .venv
-	@$(BIN)/pip install -q --disable-pip-version-check --no-compile -e .
+	@$(BIN)/pip install -qq --disable-pip-version-check --no-compile -e .
 	@touch $@
 
 # Without bytecode each process that a test starts would compile what was edited since `make setup`.

@@ -5,8 +5,10 @@ back.
 from __future__ import annotations
 
 import time
+from concurrent.futures import ThreadPoolExecutor
+from threading import Event
 
-from kvctl import Client
+from kvctl import Client, KvError
 from kvctl.facts.health import reports_of
 from kvnode.protocol.requests import PauseRepair
 from kvnode.protocol.ring import partition_of
@@ -17,6 +19,7 @@ from .stage import Stage
 TITLE = "Hints: others keep what a dead node misses, and deliver it when it returns"
 BATCH_S = 0.05
 """Between two batches of 50: slow enough to look at, and to be handed over in a few seconds."""
+AGAIN_S = 0.02
 BEFORE_S, AFTER_S = 0.5, 1.5
 
 
@@ -97,8 +100,21 @@ def pause_repair(client: Client, *, paused: bool) -> None:
 
 def restart_without_repair(stage: Stage, client: Client, name: str) -> None:
     """Start a dead node while repair is paused. The node itself can be told only once it runs."""
+    started = Event()
+
+    def keep_pausing() -> None:
+        while not started.wait(AGAIN_S):
+            replies = client.admin.ask_each(lambda rid, _: PauseRepair(rid, True), [name])
+            if not isinstance(replies[name], KvError):
+                return
+
     pause_repair(client, paused=True)
-    stage.must("fault", "restart", name)
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(keep_pausing)
+        try:
+            stage.must("fault", "restart", name)
+        finally:
+            started.set()
     pause_repair(client, paused=True)
 
 

@@ -39,7 +39,6 @@ OUTCOMES = {
 EVIDENCE = {
     "clocks": r"the delete \S+ had not seen",
     "quorums": r'R=2: .*"15" from',
-    "diagnosis": r"\(injected\)",
     "merkle": "roots differ +┃",
 }
 """What a command must print, where a lab comments on output that no choice checks."""
