@@ -163,11 +163,7 @@ class Console(App[None]):
         load; without it the console offers none.
         """
         super().__init__()
-        for theme in (NIGHT, DAY, SIXTEEN):
-            self.register_theme(theme)
-        chosen = saved_theme()
-        self.theme = chosen if chosen in self.available_themes else NIGHT.name
-        self.stylesheet.set_variables(self.get_css_variables())
+        self._load_theme()
         self._first_theme = self.theme
         """The theme for which the styles are parsed at the start; empty once another was used."""
         for name, page in SCREENS.items():
@@ -216,6 +212,13 @@ class Console(App[None]):
                     show=False,
                     key_display=key.shown_as,
                 )
+
+    def _load_theme(self) -> None:
+        for theme in (NIGHT, DAY, SIXTEEN):
+            self.register_theme(theme)
+        chosen = saved_theme()
+        self.theme = chosen if chosen in self.available_themes else NIGHT.name
+        self.stylesheet.set_variables(self.get_css_variables())
 
     def refresh_css(self, animate: bool = True) -> None:
         """Do not parse the styles a second time for the first theme, as Textual would."""
