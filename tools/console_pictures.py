@@ -232,6 +232,8 @@ async def take_diagnosis(kvctl: Kvctl, directory: Path) -> None:
     app = live_console(named_target("local"), readonly=False)
     async with app.run_test(size=DATA_SIZE) as pilot:
         session = Session(kvctl, app, pilot, directory)
+        await session.until(lambda: "earlier incident" in screen_text(app))
+        await session.press("i")
         await session.until(lambda: "slow disk: n3" in screen_text(app))
         app.screen.query_one("#troubles").focus()
         await session.press("slash", *"disk", "enter", "enter")

@@ -42,6 +42,5 @@ def test_on_a_terminal_the_viewer_gets_the_controls_of_its_cluster(
         terminal.press(":")
         terminal.enter("get seat:12")
         terminal.wait(r"Ann\+Bob", 30)
-        terminal.press("Escape")
         terminal.press("q")
         terminal.wait(r"10 of 10 claims held[^$]*ended with 0", 60)

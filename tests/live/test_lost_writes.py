@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
+from itertools import count, islice
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,8 @@ from kvctl.cli.keys.values import put
 from kvctl.cli.line.running import Ctl, Shared
 from kvctl.client.errors import Refused
 from kvctl.operate import lostwrites, nodefaults
+from kvnode.core.values.hashtree import HashTree, span_of
+from kvnode.protocol.ring import Partition, partition_of
 from tests.conftest import Kvctl
 from tools.live.procs import Cluster
 from tools.live.watching import all_up, drained, hints, reports, states, until
@@ -118,3 +121,14 @@ def test_one_writer_is_warned_and_two_make_siblings(
     assert ctl("delete", key, "--as", "../bob").code == 2
     assert ctl("delete", key, "--as", "Bob").code == 0
     assert [path.name for path in (ctl.home / "authors").iterdir()] == ["bob"]
+
+
+@pytest.mark.parametrize("q", [16, 256])
+def test_a_tree_estimates_the_keys_of_a_partition_that_is_fuller_than_the_others(q: int) -> None:
+    """The mean over all partitions would say that the tree has gained nothing."""
+    tree = HashTree()
+    keys = (b"key:%d" % number for number in count())
+    for key in islice((key for key in keys if partition_of(key, q) == 1), 1000):
+        tree.change(key, b"", b"digest")
+    assert tree.keys_in(span_of(Partition(1), q)) == pytest.approx(1000, rel=0.1)
+    assert tree.keys_in(span_of(Partition(2), q)) == 0
