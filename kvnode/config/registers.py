@@ -120,6 +120,12 @@ BATCH_WEIGHT_MAX, SCRIPT_WEIGHT = 1_024, 4
 """A batch of the commit queue takes no more transactions than have so many commands together; and what a
 script counts."""
 
+BATCH_WORK_MS, NEW_SCRIPT_MS = 200, 5
+"""Nor does it take more scripts than were measured to need so long; and what one counts that has not run yet."""
+
+COMMIT_MS_MIN = 250
+"""A transaction that has waited until less time is left, or an eighth of a short timeout, is refused untried."""
+
 WEIGHT_ARGUMENTS, WEIGHT_BYTES = 8, 4_096
 """So many arguments, and so many of their bytes, count as one more command."""
 
@@ -145,8 +151,11 @@ GUESSES_MAX, GUESS_BYTES_MAX, GUESS_MS = 512, 32 * 1024, 1_000
 CONTENDED_KEYS_MAX = 4_096
 """Keys whose transactions a node forwards. For further ones it contends."""
 
-FORWARDED_MS_MAX = 4_000
-"""How long a leader may take for a forwarded transaction."""
+FORWARDED_MS_MAX, LEADER_STUCK_MS = 9_000, 3_500
+"""How long a leader may take for a forwarded transaction while it commits others, and while it commits none."""
+
+HANDED_BACK_MAX = 8
+"""A leader that hands back so many transactions in a row is passed over."""
 
 LEADER_SILENT_MS, RECOVERY_MS = 500, 1_000
 """How long a leader may say nothing of one before it is taken back; and how long after its
@@ -158,7 +167,7 @@ OWNER_SILENT_MS = 50
 BUNDLE_WEIGHT_MAX = 256
 """So many plain commands on one key are queued as one transaction."""
 
-FORWARDED_REPLY_MS, FORWARDED_REPLY_BYTES_MAX = 10_000, 64 * 1024
+FORWARDED_REPLY_MS, FORWARDED_REPLY_BYTES_MAX = 15_000, 64 * 1024
 """How long the reply of a forwarded transaction is kept, and its size. A larger one is handed back."""
 
 TRANSACTION_TRIES = 16

@@ -52,9 +52,6 @@ FORWARDED_GRACE_MS = 20
 FORWARD_CONTENDED_MS = 2_000
 """How long a node forwards the strong writes of a key that it does not own, once it has met other writers."""
 
-FORWARDED_SETS_MAX = 4
-"""So many `SET`s of such a key go to an owner as they are. Further ones go through the commit queue."""
-
 LAST_CALL_MS = 200
 """A read that cannot do without a silent owner asks it after all. It is refused after this time."""
 

@@ -155,9 +155,7 @@ class Node:
         every.add(self._write_back, self._observer, self.hints, self.differing, self.exchanges)
         every.add(self._answering, self.transfers, self.rounds, registering.repair, self.shaping)
         every.add(self._roots, self._scrubber, self._reaper, registering.reaper, self._evictor)
-        every.add(
-            self._reception, self._proposer.remote, self._starting, self._tasks, *self.services
-        )
+        every.add(self._reception, self._starting, self._tasks, *self.services)
         every.add(self._declarations, self.admission.held)
         queue = self._reception.transactions.queue
         every.add(queue, queue.forwarding)

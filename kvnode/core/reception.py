@@ -166,8 +166,6 @@ class Reception:
         peers = routes.asked[partition]
         if peers is None and self._remote.proposes(ask, partition):
             self._intake.on_request(sender, ask, partition)
-        elif peers is None and may_queue and (owners := self._remote.quick_owners(ask.key)):
-            self.hand_over(sender, ask, owners)
         elif peers is None:
             self._forward(sender, ask)
         elif ask.mode == STRONG:
@@ -181,22 +179,15 @@ class Reception:
         """
         local, transactions = self._local, self.transactions
         queues = local.protocol >= FORWARDING_PROTOCOL and not local.caches.has(put.key)
-        if (
-            queues
-            and type(put) is Put
-            and transactions.may_join(sender, put)
-            and (put.key in self._contended or self._remote.needs_receipt(put))
-        ):
-            local.contention.mark(put.key, local.now)
-            if transactions.joins(sender, put, self._put_alone):
-                return
+        if queues and type(put) is Put and transactions.joins(sender, put, self._put_alone):
+            return
         self._forwarder.on_request(sender, put, owners)
 
     def _put_alone(self, sender: Address, put: Put) -> None:
         self.on_put(sender, put, may_queue=False)
 
     def _forward(self, sender: Address, put: Put) -> None:
-        self._forwarder.on_request(sender, put, self._remote.quick_owners(put.key))
+        self._forwarder.on_request(sender, put, self._local.contention.quick_owners(put.key))
 
     def take_list(self, client: Address, requests: Sequence[Any]) -> Sequence[Any]:
         """Do for a client's requests what is done for all at once. Returns those that are left: keys of

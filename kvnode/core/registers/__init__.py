@@ -6,6 +6,7 @@ proposer.py     coordinates an operation. Read its header first
 proposal.py     what a round proposes for a write
 choice.py       whether a write was made already. Why each is made once
 writeids.py     the list of its latest writes that a register keeps for that
+nextversion.py  gives each new version its ids
 effect.py       what a write makes of a register, by its value or by a function
 acceptor.py     the owner's side: promises and accepts
 batches.py      sends Prepare and Accept for the rounds of one turn, and counts the votes

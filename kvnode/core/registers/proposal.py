@@ -12,18 +12,19 @@ Never: sends anything.
     made in eventual    the outcome is unknown                       `state/modes.py`
     late, and no mode   refuse, so that its sender names the mode
     changes nothing     carry it on, and answer
-    otherwise           the next version, with this write's id       `effect.py`
+    otherwise           the next version, with this write's id       `effect.py`, `nextversion.py`
 """
 
 from __future__ import annotations
 
 from msgspec import Struct
-from msgspec.structs import force_setattr, replace
+from msgspec.structs import replace
 
 from kvnode.core.registers import writeids
 from kvnode.core.registers.choice import Choice, choose
 from kvnode.core.registers.effect import effect_of
 from kvnode.core.registers.intents import MISSING, blocks, intent_effect
+from kvnode.core.registers.nextversion import next_version
 from kvnode.core.registers.outcomes import (
     NO_VERSION,
     OWN_VERSION,
@@ -171,11 +172,7 @@ def _next(local: Local, one: Round, ask: Put, current: Record, writes: bytes) ->
     if version.intent is not None or (current and current[0].intent is not None):
         assert_decided_once(ask, current[0] if current else MISSING, version)
     if ask.function or not ask.author:
-        writes = writeids.with_entry(writes, writeids.of_ballot(ballot), wall)
         one.proposals[ballot] = one.reply
-    if ask.author:
-        writes = writeids.with_entry(writes, writeids.of_name(ask.author, ask.number), wall)
     one.maybe_applied = True
     one.outcome = OWN_VERSION
-    force_setattr(version, "writes", writes)  # it was made just now
-    return (version,)
+    return (next_version(ask.key, version, writes, ballot, wall, ask),)

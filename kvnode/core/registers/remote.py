@@ -6,18 +6,16 @@ on. See docs/internals/hedging.md "Proposers that are no owners".
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Collection
 
 from msgspec.structs import replace
 
-from kvnode import config
 from kvnode.core.registers.round import Round, refuse
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Error, Get, Put
 from kvnode.protocol.redis.databases import TABLES_HEADER
-from kvnode.protocol.transactions import FORWARDING_PROTOCOL, HOLD, INTENT_WRITES, KEY_LOCKED, SWAP
-from kvnode.protocol.types import STRONG, Address, Millis, NodeId
+from kvnode.protocol.transactions import FORWARDING_PROTOCOL, INTENT_WRITES, KEY_LOCKED, SWAP
+from kvnode.protocol.types import STRONG, Address, NodeId
 
 Forward = Callable[[Address, Get | Put, Collection[NodeId]], None]
 """Sends a request on to an owner of its key: one of these, if there are any."""
@@ -29,25 +27,16 @@ class RemoteWrites:
     def __init__(self, local: Local, forward: Forward) -> None:
         self._local = local
         self._forward = forward
-        self._contended: dict[bytes, tuple[Millis, set[NodeId]]] = {}
-        """Key that others write, too -> until when its writes are forwarded, and the owners that were quick
-        to answer. Invariant: the earliest stands first."""
-        self._sets: Counter[bytes] = Counter()
-        """How many `SET`s of each such key were sent on."""
 
     def proposes(self, put: Put, partition: int) -> bool:
         """Whether this node proposes a write itself, although it is no owner."""
         if put.mode != STRONG or put.author or put.forwarded:
             return False
         local = self._local
-        if put.key in self._contended:
-            if put.function == HOLD and put.key < TABLES_HEADER:
-                local.contention.mark(
-                    put.key, local.now
-                )  # a forwarded hold would meet its locks elsewhere
+        if local.contention.keys and local.contention.quick_owners(put.key):
             # The other nodes are about to leave the key to the leader of its transactions.
             of_queue = put.function == SWAP or put.function in INTENT_WRITES
-            led = local.protocol >= FORWARDING_PROTOCOL and put.key in local.contention.keys
+            led = local.protocol >= FORWARDING_PROTOCOL and put.key < TABLES_HEADER
             if not (of_queue and led):
                 return False
         peers = local.peers
@@ -71,27 +60,8 @@ class RemoteWrites:
 
     def note_contention(self, one: Round) -> None:
         """Leave the next writes of a key to its owners, who take turns."""
-        self.leave_to(one.poll.agreed | one.poll.outbid, one.ask.key)
-
-    def leave_to(self, owners: set[NodeId], key: bytes) -> None:
-        """Forward the next writes of a key, if possible to one of these owners."""
-        self._contended.setdefault(key, (self._local.now + config.FORWARD_CONTENDED_MS, owners))
-
-    def quick_owners(self, key: bytes) -> Collection[NodeId]:
-        """The owners to which the writes of a key are best forwarded, if any are known."""
-        return self._contended[key][1] if key in self._contended else ()
-
-    def needs_receipt(self, put: Put) -> bool:
-        """Whether a write that is sent on is worth the cost of the commit queue. A client can repeat an
-        unconditional `SET`, so for that the key must be hot: two writers also meet by chance.
-        """
-        if not self.quick_owners(put.key):
-            return False
-        expires = len(put.args) == 3 and put.args[1].upper() in (b"EX", b"PX", b"EXAT", b"PXAT")
-        if put.function != b"SET" or not (len(put.args) == 1 or expires):
-            return True
-        self._sets[put.key] += 1
-        return self._sets[put.key] > config.FORWARDED_SETS_MAX
+        owners = one.poll.agreed | one.poll.outbid
+        self._local.contention.leave_to(owners, one.ask.key, self._local.now)
 
     def hand_over(self, one: Round) -> None:
         """Forward the writes of a round."""
@@ -104,14 +74,3 @@ class RemoteWrites:
             else:
                 put = replace(each.ask, timeout_ms=int(left))
                 self._forward(each.client, put, one.poll.agreed)
-
-    def on_tick(self, now: Millis) -> None:
-        """Propose the keys again that were contended a while ago."""
-        while self._contended and next(iter(self._contended.values()))[0] <= now:
-            key = next(iter(self._contended))
-            del self._contended[key], self._sets[key]
-
-    def check_invariants(self) -> None:
-        """What must hold between turns. Raises AssertionError."""
-        ends = [until for until, _ in self._contended.values()]
-        assert ends == sorted(ends), "a key stays contended behind a later one"

@@ -8,6 +8,7 @@ Never: judges what a peer, a client or a disk says. Such input has been refused 
     one ballot has one value                        `assert_acceptable`
     no vote leaves before its writes are durable    `state/unsynced.py`
     a transaction is decided once                   `assert_decided_once`
+    a write ends the list of ids with a new one     `nextversion.py`
 
 docs/internals/strong.md "Asserted rules" lists what changes a register without a vote.
 """

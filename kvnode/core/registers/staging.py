@@ -21,8 +21,10 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.functions import Content
 from kvnode.core.functions.stored import content_of, stored
+from kvnode.core.registers import writeids
 from kvnode.core.registers.choice import as_of
 from kvnode.core.registers.intents import MISSING
+from kvnode.core.registers.nextversion import next_version
 from kvnode.core.registers.proposer import Proposer
 from kvnode.core.registers.staged import advanced, register_of, released
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
@@ -296,7 +298,10 @@ class StagedCommit:
         for place, key in enumerate(keys):
             write = None if (content := wanted[key]) is None else stored(content)
             staged = replace(intent, write=write, others=() if place else others)
-            self._versions[place] = replace(self._versions[place], intent=staged)
+            draft = replace(self._versions[place], intent=staged)
+            self._versions[place] = next_version(
+                key, draft, writeids.listed((draft,)), self.ballot, local.cluster_wall, None
+            )
         votes = self._tally(self._peers)
         registers: list[bytes] = []
         for peer, witness in zip(self._peers, WITNESSES, strict=False):

@@ -106,7 +106,7 @@ class Registering:
         if routes.partition(want.key) in routes.held:
             self.proposer.open_prepares.on_want(sender, want)
         else:
-            self.proposer.remote.leave_to({sender}, want.key)
+            self._local.contention.leave_to({sender}, want.key, self._local.now)
 
     def _on_propose(self, sender: NodeId, request: m.ProposeRegisters) -> None:
         self._accept_own_first(request.keys)

@@ -1,9 +1,11 @@
-"""The keys that transactions of other nodes use at the same time as this node's writes.
+"""The keys that other nodes use at the same time as this node's writes.
 
 Promises: it is empty while nodes do not meet. Never: is relied on for safety.
 """
 
 from __future__ import annotations
+
+from collections.abc import Collection
 
 from msgspec import Struct
 
@@ -19,6 +21,8 @@ class ContendedKey(Struct, gc=False):
     """At a leader: node -> when a transaction of its clients last had to lock the key."""
     with_others: bool = False
     """Whether a script or a transaction on several keys has used it here."""
+    quick_owners: Collection[NodeId] = ()
+    """At a node that does not own it: the owners that were quick to answer when a write was outbid."""
 
 
 class Contention:
@@ -47,6 +51,16 @@ class Contention:
         known.until = now + config.FORWARD_CONTENDED_MS
         if len(self.keys) < config.CONTENDED_KEYS_MAX:
             self.keys[key] = known
+
+    def leave_to(self, owners: Collection[NodeId], key: bytes, now: Millis) -> None:
+        """Others write a key that this node does not own. Its next writes go to one of these owners."""
+        self.mark(key, now)
+        if key in self.keys:
+            self.keys[key].quick_owners = owners
+
+    def quick_owners(self, key: bytes) -> Collection[NodeId]:
+        """The owners to which the writes of a key are best forwarded, if any are known."""
+        return self.keys[key].quick_owners if key in self.keys else ()
 
     def is_shared(self, key: bytes, node: NodeId, now: Millis) -> bool:
         """Whether another node than this one has had a key locked here lately."""

@@ -22,5 +22,6 @@ evaluator.py     runs a batch until it has its pages
 copies.py        values and pages, from the own store or by strong gets
 paged/           reads of large collections, and the collector of their pages
 coordinator.py   lets transactions in, and answers their clients
+scriptcosts.py   how long scripts take, which bounds a batch
 scriptclock.py   the time that scripts see
 """

@@ -197,6 +197,10 @@ class BatchCommit:
                 return failure
             host.raced.setdefault(key, self._local.now + config.CONTENDED_MS)
             planner.forget_guesses()
+            if planner.computed_ms > config.SLOW_SCRIPT_MS:  # to take turns would waste too much
+                self._local.contention.mark(key, self._local.now)
+                if host.gives_way(self):
+                    return ABORTED
             promised = True
         self.began = self._local.now
         return plan

@@ -194,14 +194,14 @@ class Transactions:
             pending.may_forward = False
         self.queue.add(pending)
 
-    def may_join(self, client: Address, put: Put) -> bool:
+    def _may_join(self, client: Address, put: Put) -> bool:
         """Whether a put is a plain command of a port, which the commit queue could carry out."""
         of_port = isinstance(client, bytes) and client.startswith(DOOR_PREFIX)
         return of_port and not put.story and put.function in self._local.functions.on_content
 
     def joins(self, client: Address, put: Put, alone: Callable[[Address, Put], None]) -> bool:
         """Queue such a command, if transactions crowd its key. `alone` begins it as a put."""
-        if not (self.queue.is_crowded(put.key) and self.may_join(client, put)):
+        if not (self.queue.is_crowded(put.key) and self._may_join(client, put)):
             return False
         ask = Transact(put.rid, (KeyStep(put.key, put.function, put.args),), put.timeout_ms)
 

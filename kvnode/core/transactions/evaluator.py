@@ -30,6 +30,7 @@ from kvnode.core.tasks.scheduler import Coroutine, Outcome, Steps
 from kvnode.core.transactions.copies import Copies
 from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.scriptclock import ScriptClock, time_of
+from kvnode.core.transactions.scriptcosts import ScriptCosts
 from kvnode.core.transactions.slices import SlicedEvaluations
 from kvnode.protocol.messages import Error, Failed
 from kvnode.protocol.redis.databases import TABLES_HEADER
@@ -98,6 +99,7 @@ class Evaluator:
         self._rids = rids
         self._publisher = publisher
         self._clock = ScriptClock()
+        self.costs = ScriptCosts()
         self.slices = SlicedEvaluations(local.outbox)
         self.copies = Copies(local, rids)
 
@@ -135,6 +137,8 @@ class Evaluator:
             elif not result.messages or self._stage_messages(batch, job, result):
                 break
             job = replace(job, rid=self._rids.next())
+        if batch.has_scripts:
+            self.costs.note(batch.requests, result.work_us)
         if result.unsupported:
             local.unsupported.note_scripts(batch.requests, result.unsupported)
         changes = result.changes

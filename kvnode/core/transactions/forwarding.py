@@ -51,6 +51,17 @@ class AtLeader(Struct):
     """When it was sent, or the leader last said that it has it."""
     patience: Millis
     deadline: Millis
+    retry_until: Millis
+    """If it is handed back later, the leader is overloaded. To compete with it would slow it down further."""
+
+
+class AtThisLeader(Struct):
+    """A transaction that another node has forwarded here."""
+
+    arrived: Millis
+    interval: Millis
+    """How often its node is told that it is under way."""
+    tell_at: Millis
 
 
 class Forwarding:
@@ -64,9 +75,12 @@ class Forwarding:
         self._receipts = ReceiptNames(local)
         self._sent: dict[int, AtLeader] = {}
         self._recovering = 0
-        self._unanswered: dict[tuple[NodeId, int], tuple[Millis, Millis]] = {}
-        """Node and request that it has forwarded here -> when it is next told that this is under way,
-        and how often."""
+        self._unanswered: dict[tuple[NodeId, int], AtThisLeader] = {}
+        """By node and request id."""
+        self.committed_at: Millis = 0
+        """When this node last committed a batch."""
+        self._handed_back: dict[NodeId, int] = {}
+        """Leader -> how many transactions it has handed back since its last reply."""
         self._passed_over: dict[NodeId, Millis] = {}
         """Member that has failed as a leader -> until when it is not chosen."""
         self._only_contended_until: Millis = 0
@@ -98,13 +112,14 @@ class Forwarding:
         return leader if leader != local.me and self._can_travel(pending) else None
 
     def takes(self, pending: Pending) -> bool:
-        """Forward a transaction if it has a leader. It keeps half of its time, in case it comes back."""
+        """Forward a transaction if it has a leader. It keeps some of its time, in case it comes back."""
         local, request = self._local, pending.request
         if (leader := self.leader_for(pending)) is None:
             return False
         pending.may_forward = False
         contended = [key for key in pending.keys if key in local.contention.keys]
-        left = min(config.FORWARDED_MS_MAX, (pending.deadline - local.now) / 2)
+        whole = pending.deadline - local.now
+        left = min(config.FORWARDED_MS_MAX, max(whole / 2, whole - config.RECOVERY_MS))
         rid, receipt = self._tasks.rids.next(), self._receipts.take(min(contended or pending.keys))
         self._sent[rid] = AtLeader(
             pending=pending,
@@ -113,6 +128,7 @@ class Forwarding:
             heard=local.now,
             patience=_patience(contended),
             deadline=local.now + left,
+            retry_until=local.now + whole * 3 / 4,
         )
         message = ForwardTransaction(
             rid=rid,
@@ -176,6 +192,8 @@ class Forwarding:
             return local.ignore("forwarded_outcome")
         if outcome.under_way:
             sent.heard = local.now
+            for key in filter(local.contention.keys.__contains__, sent.pending.keys):
+                local.contention.mark(key, local.now)
             return None
         if outcome.work_us and sent.pending.client is not None:
             local.activity.add_work(sent.pending.client, sent.pending.request, outcome.work_us)
@@ -185,12 +203,25 @@ class Forwarding:
         self._receipts.give_back(sent.receipt)
         for key in outcome.shared:
             local.contention.mark(key, local.now)
-        return self._conclude(sent.pending, outcome.reply)
+        if not outcome.reply:
+            return self._on_handed_back(sent)
+        self._handed_back[sender] = 0
+        return sent.pending.answer(outcome.reply)
+
+    def _on_handed_back(self, sent: AtLeader) -> None:
+        now = self._local.now
+        if now > sent.retry_until:
+            return sent.pending.answer(ABORTED)
+        self._handed_back[sent.leader] = self._handed_back.get(sent.leader, 0) + 1
+        if self._handed_back[sent.leader] >= config.HANDED_BACK_MAX:
+            self._passed_over[sent.leader] = now + config.FORWARD_CONTENDED_MS
+            sent.pending.may_forward = True
+        return self._conclude(sent.pending, b"")
 
     def _conclude(self, pending: Pending, outcome: bytes | Failed) -> None:
         if outcome:
             return pending.answer(outcome)
-        if self._local.now >= pending.deadline:
+        if self._local.now >= pending.begins_by:
             return pending.answer(ABORTED)
         return self._add(pending)
 
@@ -218,12 +249,13 @@ class Forwarding:
             self._take_back(rid)
 
     def on_tick(self, now: Millis) -> None:
-        """The same for one that is silent, or late. As a leader, do not be silent."""
+        """The same for one that is silent, or late. A leader is silent only if it is stuck."""
         while self._received and next(iter(self._received.values())) <= now:
             self._received.popitem(last=False)
-        for (origin, rid), (due, interval) in self._unanswered.items():
-            if due <= now:
-                self._unanswered[origin, rid] = now + interval, interval
+        for (origin, rid), queued in self._unanswered.items():
+            stuck_at = max(queued.arrived, self.committed_at) + config.LEADER_STUCK_MS
+            if queued.tell_at <= now < stuck_at:
+                queued.tell_at = now + queued.interval
                 self._tell(origin, ForwardedOutcome(rid, under_way=True))
         for rid, sent in list(self._sent.items()):
             if now >= min(sent.heard + sent.patience, sent.deadline):
@@ -251,7 +283,9 @@ class Forwarding:
         local.budget.forwarded += 1
         local.activity.forwarded_work[sender, forwarded.rid] = 0
         interval = _patience(forwarded.contended) / 4
-        self._unanswered[sender, forwarded.rid] = local.now + interval, interval
+        self._unanswered[sender, forwarded.rid] = AtThisLeader(
+            local.now, interval, local.now + interval
+        )
         pending = Pending(
             request=request,
             keys=keys,

@@ -50,7 +50,20 @@ class Pending(Struct, eq=False):
     origin: NodeId | None = None
     receipt: ReceiptName | None = None
     """Both are set if another node has forwarded it."""
+    work_ms: Millis = 0
+    """What its scripts are expected to take. It is set when it could join a batch."""
     _weight: int = 0
+
+    @property
+    def begins_by(self) -> Millis:
+        """The last moment at which its batch may begin, and still commit in time.
+
+        The time of evaluations is added to a deadline, but not to that of a forwarded transaction.
+        """
+        needed_ms = min(config.COMMIT_MS_MIN, self.timeout / 8)
+        if self.receipt is not None and self.has_scripts:
+            needed_ms += max(config.BATCH_WORK_MS, self.work_ms)
+        return self.deadline - needed_ms
 
     @property
     def weight(self) -> int:

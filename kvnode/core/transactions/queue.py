@@ -46,6 +46,7 @@ class NextBatch(Struct, eq=False):
 
     members: list[Pending] = []
     weight: int = 0
+    work_ms: Millis = 0
     batch_max: int = config.BATCH_WEIGHT_MAX
 
 
@@ -150,7 +151,9 @@ class CommitQueue:
         overdue, rest = [], []
         for each in self.waiting:
             free = blocked[each.has_scripts].isdisjoint(each.keys)
-            if now >= each.deadline or (not free and 0 < each.gives_up_at <= now):
+            if free and each.has_scripts:
+                each.work_ms = self.evaluator.costs.expected_ms(each.request)
+            if now >= each.begins_by or (not free and 0 < each.gives_up_at <= now):
                 overdue.append(each)
             elif self.local.contention.keys and self.forwarding.takes(each):
                 continue
@@ -184,6 +187,9 @@ class CommitQueue:
         """Add the transactions on the same single key that have come since the batch began."""
         batches: list[NextBatch] = []
         batch_of: dict[bytes, NextBatch] = {}
+        for each in (*commit.members, *self.waiting):
+            if each.has_scripts:
+                each.work_ms = self.evaluator.costs.expected_ms(each.request)
         for each in commit.members:
             _join(each, batches, batch_of)
         ends = self.local.now + config.SCRIPT_SWAPS_MAX * commit.allowed_ms
@@ -225,6 +231,7 @@ class CommitQueue:
         if self._publisher.staged:
             self._publisher.settle(commit.planner.batch, committed=is_committed(result))
         if type(result) is tuple:
+            self.forwarding.committed_at = self.local.now
             if flows := commit.planner.batch.flows:
                 self.local.queues.committed(flows)
             for place, each in enumerate(members):
@@ -309,13 +316,17 @@ def _join(pending: Pending, batches: list[NextBatch], batch_of: dict[bytes, Next
         if key in batch_of and batch_of[key] not in touched:
             touched.append(batch_of[key])
     weight, size, batch_max = pending.weight, 1, pending.batch_max
+    work_ms = pending.work_ms
     for batch in touched:
+        work_ms += batch.work_ms
         weight += batch.weight
         size += len(batch.members)
         if batch.batch_max < batch_max:
             batch_max = batch.batch_max
         alike = batch.members[0].has_scripts == pending.has_scripts
         if not alike or weight > config.BATCH_WEIGHT_MAX or size > batch_max:
+            return False
+        if work_ms > config.BATCH_WORK_MS:
             return False
     if not touched:
         touched.append(NextBatch())
@@ -326,6 +337,7 @@ def _join(pending: Pending, batches: list[NextBatch], batch_of: dict[bytes, Next
         other.members = []
     batch.members += joining
     batch.weight = weight
+    batch.work_ms = work_ms
     batch.batch_max = batch_max
     for each in joining:
         for key in each.keys:

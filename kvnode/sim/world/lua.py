@@ -10,8 +10,9 @@ from collections.abc import Callable
 
 import msgspec
 
-from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
+from kvnode.core.functions.evaluation import ScriptJob, ScriptResult, Step
 from kvnode.core.node import Node
+from kvnode.protocol.transactions import SCRIPT
 from kvnode.sim.world.clock import Tenths
 from kvnode.sim.world.machine import SimNode
 from kvnode.sim.world.world import World
@@ -31,7 +32,10 @@ class SimLua:
         self._evaluate = evaluate
         self.takes = takes
         """The shortest and the longest time of a job."""
-        self.jobs = 0
+        self.script_takes: Callable[[bytes], Tenths] = lambda _: 0
+        """The processor time of a script with this source. A node runs such scripts one after the other."""
+        self._busy_until: dict[SimNode, Tenths] = {}
+        self.jobs = self.transactions = 0
         world.after_turn.append(self._take_jobs)
 
     def _take_jobs(self, machine: SimNode) -> None:
@@ -39,9 +43,23 @@ class SimLua:
             self.jobs += 1
             sent = msgspec.msgpack.decode(msgspec.msgpack.encode(job), type=ScriptJob)
             wait = self._rng.randint(*self.takes)
-            self._timeline.after(wait, self._deliver, machine, machine.node, sent)
+            work = [self._work(steps) for steps in sent.transactions]
+            self.transactions += len(work)
+            if any(work):
+                now = self._timeline.now
+                self._busy_until[machine] = max(now, self._busy_until.get(machine, 0)) + sum(work)
+                wait += self._busy_until[machine] - now
+            self._timeline.after(wait, self._deliver, machine, machine.node, sent, work)
 
-    def _deliver(self, machine: SimNode, node: Node, job: ScriptJob) -> None:
+    def _work(self, steps: list[Step]) -> Tenths:
+        return sum(
+            self.script_takes(args[0]) for _, name, args, _ in steps if name == SCRIPT and args
+        )
+
+    def _deliver(self, machine: SimNode, node: Node, job: ScriptJob, work: list[Tenths]) -> None:
         if machine.up and machine.node is node:
-            node.scripts.on_result(self._evaluate(job))
+            result = self._evaluate(job)
+            if any(work):
+                result.work_us = tuple(100 * each for each in work)
+            node.scripts.on_result(result)
             machine.wake()

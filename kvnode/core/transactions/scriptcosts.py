@@ -1,0 +1,43 @@
+"""How long scripts take, by what the Lua process has measured of their last runs.
+
+Promises: an estimate rises at once, and falls by half at most with each batch. Never: is needed for safety:
+it only decides how many scripts share a batch.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from kvnode import config
+from kvnode.protocol.transactions import SCRIPT, Transact
+from kvnode.protocol.types import Address, Millis
+
+
+class ScriptCosts:
+    """The estimates of one node."""
+
+    def __init__(self) -> None:
+        self._ms: dict[int, Millis] = {}
+        """The hash of a transaction's scripts -> their processor time."""
+
+    def note(self, requests: Sequence[tuple[Address, Transact]], work_us: Sequence[int]) -> None:
+        """A batch was evaluated, and its transactions took these times."""
+        if len(self._ms) >= config.SCRIPTS_KEPT:
+            self._ms.clear()
+        runs: dict[int, list[int]] = {}
+        for (_, request), micros in zip(requests, work_us, strict=False):
+            runs.setdefault(_scripts_of(request), []).append(micros)
+        for scripts, times in runs.items():
+            self._ms[scripts] = max(sum(times) / len(times) / 1000, self._ms.get(scripts, 0) / 2)
+
+    def expected_ms(self, request: Transact) -> Millis:
+        """The processor time that a transaction with scripts will probably take."""
+        return self._ms.get(_scripts_of(request), config.NEW_SCRIPT_MS)
+
+
+def _scripts_of(request: Transact) -> int:
+    total = 0
+    for step in request.steps:
+        if step.function == SCRIPT:
+            total += hash(step.args[:1])
+    return total
