@@ -25,6 +25,7 @@ socket.
     caches.py       cache databases: eviction, and their grace
     auth.py         keys and roles: logins, handshakes, changes of keys, the log of refusals
     keystate.py     the names under which a node reports its keys and certificates
+    memory.py       the memory of all requests together
     faults.py       faults that someone orders inside a node
     tomlfile.py     the reader of every TOML file, of nodes and of kvctl
     activity.py     sampling of hot keys, slow requests and clients
@@ -47,6 +48,7 @@ from kvnode.config.fronts import *
 from kvnode.config.healing import *
 from kvnode.config.history import *
 from kvnode.config.liveness import *
+from kvnode.config.memory import *
 from kvnode.config.notifications import *
 from kvnode.config.queues import *
 from kvnode.config.registers import *

@@ -11,6 +11,7 @@ import msgspec
 from kvnode.config.collections import PAGE_BYTES_MAX, PAGE_BYTES_MIN
 from kvnode.config.fronts import TRANSACTION_BYTES, TRANSACTION_BYTES_MIN
 from kvnode.config.healing import HINTS_PER_S_CEILING
+from kvnode.config.memory import REQUEST_MEMORY_BYTES, REQUEST_MEMORY_BYTES_MIN
 from kvnode.config.requests import AVOID_MS, WRITE_DEADLINE_MAX_MS, WRITE_DEADLINE_MIN_MS
 from kvnode.config.versions import PAIR_BYTES_CEILING
 
@@ -136,6 +137,10 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     preset: str = "none"
     """One of `PRESETS`. A starting node takes from it each setting that is not given otherwise."""
 
+    request_memory_bytes: int = REQUEST_MEMORY_BYTES
+    """The memory of all large requests together: their input, their values and their unread replies.
+    Further ones wait. A single request may need more, and then runs alone."""
+
     def lasts(self, asked_ms: int) -> int:
         """How long a request may live: as was asked, by default `deadline_ms`, never beyond the
         write deadline.
@@ -172,6 +177,8 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
             )
         if self.max_transaction_bytes < TRANSACTION_BYTES_MIN:
             found.append(f"max_transaction_bytes must be at least {TRANSACTION_BYTES_MIN}")
+        if self.request_memory_bytes < REQUEST_MEMORY_BYTES_MIN:
+            found.append(f"request_memory_bytes must be at least {REQUEST_MEMORY_BYTES_MIN}")
         if not 1 <= self.background_percent <= 100:
             found.append(f"background_percent must be 1..100, not {self.background_percent}")
         if self.redis_mode not in ("strong", "quorum", "eventual"):

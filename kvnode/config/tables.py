@@ -53,12 +53,9 @@ TABLE_BODY_MARKS_MAX, MARK_BYTES = 600_000, 100
 LEGACY_PARTS_MAX = 4_096
 """Names and values in the legacy conditions and updates of a request, and names in `AttributesToGet`."""
 
-TABLE_BODIES_BYTES_MAX = 64 * 1024 * 1024
-"""Bodies that a node keeps until their replies. Further large requests are throttled."""
-
-TABLE_WORK_BYTES, ITEM_WORK_BYTES, PAGE_WORK_BYTES = 8 * 1024 * 1024, 64 * 1024, 1024 * 1024
-"""The memory that requests under way are reckoned to need; and the least for one on an item, and for
-one that reads many. Further requests wait, and are throttled after half of their time."""
+ITEM_WORK_BYTES, PAGE_WORK_BYTES = 64 * 1024, 1024 * 1024
+"""The least size that a request on an item is reckoned to have, and one that reads many. A request that has
+waited for memory for half of its time is throttled."""
 
 TABLE_REQUEST_MS, TABLE_RETRY_MS = 5_000, 20
 """How long a node works on a request, and how long it waits before it repeats a step of it."""

@@ -90,6 +90,7 @@ class Driver:
         door_prefix: what the names of the clients of protocol ports begin with.
         """
         self.node.admission.stopping = Stopping(self.node.local, door_prefix)
+        self.node.local.memory.stopping = True
         self.node.membership.announce_stop()
         self._submitted_at_stop = self._submitted
 

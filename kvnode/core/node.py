@@ -156,7 +156,7 @@ class Node:
         every.add(self._answering, self.transfers, self.rounds, registering.repair, self.shaping)
         every.add(self._roots, self._scrubber, self._reaper, registering.reaper, self._evictor)
         every.add(self._reception, self._starting, self._tasks, *self.services)
-        every.add(self._declarations, self.admission.held)
+        every.add(self._declarations, self.admission.held, local.memory)
         queue = self._reception.transactions.queue
         every.add(queue, queue.forwarding)
         every.add(local.questions, self._requesting.replica, self._requesting.scanner)
@@ -461,6 +461,8 @@ class Node:
         if local.now >= self.next_tick:
             self._tick(local.now)
         self._reception.seal()
+        if local.memory.unanswered:
+            local.memory.release_answered()
         turn = local.outbox.take()
         if self.snapshots.open:
             self.snapshots.on_turn(turn)
@@ -625,7 +627,7 @@ class Node:
         )
         return msgspec.structs.replace(
             report,
-            counters=report.counters | self._notifications.counts(),
+            counters=report.counters | self._notifications.counts() | self._local.memory.counts(),
             incarnation=self.membership.incarnation,
             disk_id=self._local.disk_id,
             peers=self.membership.views(),

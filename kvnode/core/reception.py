@@ -4,6 +4,7 @@ Promises: a request goes to exactly one mechanism, which answers it. Never: answ
 
     too much to do, no room `admission/checks.py`
     a key of transactions   the commit queue, for a plain command (`transactions/queue.py`)
+    a large value           waits for memory (`admission/largevalues.py`)
     a key of other owners   `requests/forwarder.py`, but for most strong writes (`registers/remote.py`)
     most gets               `requests/glances.py`, which hands back what it cannot answer
     mode `strong`           `registers/intake.py`
@@ -20,11 +21,13 @@ from typing import Any
 from kvnode import config
 from kvnode.core.admission.checks import Admission
 from kvnode.core.admission.databases import are_stored_keys
+from kvnode.core.admission.largevalues import LargeValues
 from kvnode.core.admission.overload import Overload
 from kvnode.core.keyspace import Keyspace
 from kvnode.core.registers.wiring import Registering
 from kvnode.core.requests.glances import Glances
 from kvnode.core.requests.wiring import Requesting
+from kvnode.core.state.demand import expected_bytes
 from kvnode.core.state.dispatch import Handled, from_client, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Publishes
@@ -54,7 +57,7 @@ class Reception:
         self._intake = registering.intake
         self._remote = registering.proposer.remote
         self.keyspace = Keyspace(local, self._on_request)
-        self.glances = Glances(local, self._after_glance)
+        self.glances = Glances(local, self._read_again)
         self.tasks = Tasks(local, self._on_own)
         self.transactions = Transactions(
             local,
@@ -86,6 +89,10 @@ class Reception:
         )
         self._overload = Overload(local, self._writer, awaited)
         self.admission = Admission(local, self._overload, begin=self.on_put, forward=self._forward)
+        self._large = LargeValues(local, self._after_waiting)
+        self._allows_large = local.settings.max_pair_bytes > local.memory.small
+        self._large_work = local.memory.transactions.held
+        """While there is any, gets are measured in any case: they may be for the items of a table."""
 
     def rows_for_clients(self) -> tuple[Handled, ...]:
         """The messages of clients, and their handlers."""
@@ -125,6 +132,9 @@ class Reception:
             return None
         if self.glances.load >= config.PENDING_MAX:
             return self._overload.refuse(sender, ask)
+        may_be_large = self._allows_large or self._large_work or self._local.caches.budgets
+        if may_be_large and glance and self._large.takes(sender, ask):
+            return None
         routes, mode = self._local.routes, ask.mode
         partition = hash_slot(ask.key) >> routes.shift
         peers = (routes.peers if mode == EVENTUAL else routes.asked)[partition]
@@ -138,13 +148,18 @@ class Reception:
             return None
         return self._reader.on_get(sender, ask, peers)
 
-    def _after_glance(self, sender: Address, ask: Get) -> None:
-        """Read in full. If the key has gone to others meanwhile, who forwarded the get is told so."""
+    def _after_waiting(self, sender: Address, request: Get | Put) -> None:
+        if isinstance(request, Put):
+            return self.on_put(sender, request)
+        return self._read_again(sender, request, glance=True)
+
+    def _read_again(self, sender: Address, ask: Get, *, glance: bool = False) -> None:
+        """Go on with a get. If the key has gone to others meanwhile, who forwarded the get is told so."""
         routes = self._local.routes
         partition = routes.partition(ask.key)
         if ask.forwarded and routes.peers[partition] is None:
             return self._outbox.send(sender, Stale(ask.rid, routes.since[partition]))
-        return self.on_get(sender, ask, glance=False)
+        return self.on_get(sender, ask, glance=glance)
 
     def on_put(self, sender: Address, ask: Put, may_queue: bool = True) -> None:
         """A put of a client, or one that a member has forwarded."""
@@ -161,6 +176,8 @@ class Reception:
             or local.peers.full
         )
         if unusual and self.admission.takes(sender, ask):
+            return
+        if (self._allows_large or local.caches.budgets) and self._large.takes(sender, ask):
             return
         partition = hash_slot(ask.key) >> routes.shift
         peers = routes.asked[partition]
@@ -196,6 +213,8 @@ class Reception:
         """
         if len(requests) == 1:
             return requests
+        if (self._allows_large or self._local.caches.budgets) and self._has_large(requests):
+            return requests
         kinds = set(map(type, requests))
         if Get in kinds:
             requests = self._take_gets(client, requests)
@@ -206,6 +225,12 @@ class Reception:
             keys = [ask.key for ask in requests if type(ask) is Put and ask.mode != STRONG]
             self._local.store.prefetch(keys)
         return requests
+
+    def _has_large(self, requests: Sequence[Any]) -> bool:
+        """Whether the values of some requests are too large to begin them without a look at each."""
+        room = config.MEASURED_KEYS * self._local.memory.small
+        keys = [request.key for request in requests if type(request) in (Get, Put)]
+        return bool(self._large.waiting) or expected_bytes(self._local, keys, room) > room
 
     def seal(self) -> None:
         """The turn ends, and what its requests ask together leaves."""

@@ -8,6 +8,7 @@ lua/           the child process that runs scripts
 doors.py       sockets for clients of Redis and memcached
 guests.py      the state of a door, and of a connection to it
 closing.py     how such a connection ends without losing replies
+inputs.py      the memory for what those connections have sent
 fanout.py      unread messages, which subscribers share
 descriptors.py the open files that clients leave to everything else
 security.py    the keys of a node that has some: its files, their reload, who is let in

@@ -29,6 +29,13 @@ def has_hung_up(connection: socket.socket) -> bool:
     return bool(poller.poll(0))
 
 
+def has_input(connection: socket.socket) -> bool:
+    """Whether the client has sent anything that is not read yet."""
+    poller = select.poll()
+    poller.register(connection, select.POLLIN)
+    return bool(poller.poll(0))
+
+
 def _has_undelivered(connection: socket.socket) -> bool:
     try:
         return any(fcntl.ioctl(connection, termios.TIOCOUTQ, bytes(4)))

@@ -24,6 +24,7 @@ from typing import Any
 
 from kvnode import config
 from kvnode.core.metering.counts import DOOR_PREFIX, ClientUsage, PortCounts
+from kvnode.core.state.memory import MemoryBudget
 from kvnode.fronts.common.connection import Connection, Visitor
 from kvnode.fronts.common.desk import Desk, Tell
 from kvnode.fronts.common.oversized import Oversized
@@ -35,6 +36,7 @@ from kvnode.shell.closing import LingeringSockets, has_hung_up
 from kvnode.shell.descriptors import DescriptorLimit
 from kvnode.shell.fanout import ChunkQueue, SharedChunks
 from kvnode.shell.guests import IN, OUT, Door, Guest, address_text
+from kvnode.shell.inputs import InputMemory
 
 MARK = DOOR_PREFIX
 """What the names of these clients begin with. ZeroMQ's names begin with a zero byte."""
@@ -146,6 +148,11 @@ class Doors:
         """Connections whose replies are withheld, and until when at most; 0 in the first turn."""
         self._stopping = False
         self._lingering = LingeringSockets()
+        self._inputs: InputMemory | None = None
+
+    def count_input(self, memory: MemoryBudget) -> None:
+        """Let what clients send count for the node's budget of memory."""
+        self._inputs = InputMemory(memory, lambda guest: self._resumed.setdefault(guest))
 
     def open(
         self,
@@ -270,6 +277,8 @@ class Doors:
             self._lingering.tend(now)
         if self._withheld:
             self._release_withheld(now)
+        if self._inputs is not None and self._inputs.waiting:
+            self._inputs.discard_silent(now)
         if self._resting:
             for fd in [fd for fd, until in self._resting.items() if until <= now]:
                 del self._resting[fd]
@@ -307,7 +316,8 @@ class Doors:
             connection.lift_barrier()
 
     @property
-    def _kept_bytes(self) -> int:
+    def kept_bytes(self) -> int:
+        """The replies that clients have not taken, and the commands that wait for that."""
         return self._buffered + self._chunks.size
 
     def cut_deaf(self, now: Millis) -> list[str]:
@@ -318,7 +328,7 @@ class Doors:
             return []
         guests = [self._guests[fd] for fd in self._unread]
         self._buffered = sum([len(guest.out) + len(guest.backlog) for guest in guests])
-        was, self._crowded = self._crowded, self._kept_bytes >= config.PIPELINE_BYTES_MAX
+        was, self._crowded = self._crowded, self.kept_bytes >= config.PIPELINE_BYTES_MAX
         for guest in guests if was or self._crowded else ():
             if self._crowded and guest.behind and now - guest.moved_at > config.PIPELINE_STALL_MS:
                 guest.desk.connection.refuse()
@@ -441,7 +451,9 @@ class Doors:
         if self._stopping and data:
             return []  # read all the same, for a client that reads only after it has written
         busy = guest.out or guest.backlog or guest.withheld or speaker.lone
-        if data and not (busy or now < self._shares_from):
+        if data and not (
+            busy or now < self._shares_from or guest.input_bytes > config.INPUT_FREE_BYTES
+        ):
             speaker.receive_alone(data)
             if speaker.lone is not None:
                 self._rid = rid = self._rid + 1
@@ -450,6 +462,7 @@ class Doors:
                     self._lone_messages.append(message)
                     return []
                 speaker.enqueue()
+            guest.input_bytes += len(data)
             return self._serve(guest, now, wall)
         if guest.backlog or speaker.lone or (data and guest.behind):
             guest.backlog += data
@@ -467,6 +480,7 @@ class Doors:
     def _parse(self, guest: Guest, data: bytes, now: Millis, wall: WallMillis) -> list[Message]:
         speaker = guest.desk.connection
         if data:
+            guest.input_bytes += len(data)
             speaker.receive(data)
         if guest.ended and not guest.backlog:
             speaker.end()
@@ -483,7 +497,7 @@ class Doors:
         speaker = guest.desk.connection
         if not guest.backlog or speaker.lone:
             return False
-        return speaker.refused or not (speaker.full or self._pauses(guest))
+        return speaker.refused or not (speaker.full or guest.throttled or self._pauses(guest))
 
     def _resume(self, guest: Guest, now: Millis, wall: WallMillis) -> list[Message]:
         """Go on with what was held back. A refused connection ends when all is said."""
@@ -508,6 +522,8 @@ class Doors:
         guest.paused = bool(guest.out) and self._pauses(guest)
         errand = guest.desk.take(wall, paused=guest.paused)
         guest.closes = guest.closes or errand.closes
+        if guest.input_bytes > config.INPUT_FREE_BYTES and self._inputs and not self._stopping:
+            self._inputs.update(guest)
         if guest.desk.connection.barrier is not None:
             self._tend_barrier(guest)
         if errand.output:
@@ -543,7 +559,7 @@ class Doors:
         subscribers = [guest for guest in guests if any(guest.desk.connection.subscribed)]
         subscribers.sort(key=lambda guest: guest.unsent)
         limit, closed = config.PIPELINE_BYTES_MAX, 0
-        while subscribers and self._kept_bytes > limit * config.SHED_TO_SHARE:
+        while subscribers and self.kept_bytes > limit * config.SHED_TO_SHARE:
             guest = subscribers.pop()
             self._buffered -= len(guest.out) + len(guest.backlog)
             self._cut_off(guest)
@@ -572,7 +588,7 @@ class Doors:
             following = self._drop(guest, bug)
         if following:
             self._asked.append((name, following))
-        if guest.out and self._kept_bytes > config.PIPELINE_BYTES_MAX and any(speaker.subscribed):
+        if guest.out and self.kept_bytes > config.PIPELINE_BYTES_MAX and any(speaker.subscribed):
             self._shed_subscribers()
 
     def _hear_lone(self, messages: list[Any], now: Millis, wall: WallMillis) -> None:
@@ -654,7 +670,8 @@ class Doors:
         elif speaker.refused:
             listens = not (guest.backlog and self._crowded)
         else:
-            listens = not (self._crowded if guest.behind else speaker.full or guest.backlog)
+            has_enough = speaker.full or guest.backlog or guest.throttled
+            listens = not (self._crowded if guest.behind else has_enough)
         events = (IN if listens and not guest.ended else 0) | (
             OUT if guest.out and not guest.withheld else 0
         )
@@ -699,6 +716,9 @@ class Doors:
             if farewell := guest.desk.close():
                 self._asked.append((guest.name, farewell))
             self._unread.discard(fd)
+            guest.input_bytes = 0
+            if self._inputs is not None:
+                self._inputs.release(guest)
             self._withheld.pop(guest, None)
             guest.drop_output()
             self._select(guest, 0)

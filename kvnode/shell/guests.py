@@ -82,8 +82,9 @@ class Guest:
     """One connection."""
 
     __slots__ = (
-        "backlog", "barred", "closes", "desk", "door", "ended", "events", "heard_at", "moved_at",
-        "name", "out", "paused", "peer", "queue", "since", "socket", "usage", "withheld",
+        "backlog", "barred", "closes", "desk", "door", "ended", "events", "heard_at", "input_bytes",
+        "moved_at", "name", "out", "paused", "peer", "queue", "since", "socket", "throttled", "usage",
+        "withheld",
     )  # fmt: skip
 
     def __init__(
@@ -103,6 +104,10 @@ class Guest:
         """The output of a subscriber that follows `out`. Invariant: None while `out` is empty."""
         self.backlog = bytearray()
         """What it has sent while it had too many of them, and is not parsed yet."""
+        self.input_bytes = 0
+        """At least the size of what was parsed and is not answered (`inputs.py`)."""
+        self.throttled = False
+        """Whether nothing more is parsed, for want of memory."""
         self.paused = False
         """Whether its commands were held back when it was served last."""
         self.moved_at = now
@@ -123,7 +128,7 @@ class Guest:
     @property
     def changes(self) -> bool:
         """Whether the loop may have to wait for something else than before. Mostly it only listens."""
-        if self.out or self.backlog or self.paused or self.events != IN:
+        if self.out or self.backlog or self.paused or self.throttled or self.events != IN:
             return True
         return self.desk.connection.full or self.desk.connection.refused
 

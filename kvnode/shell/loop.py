@@ -78,6 +78,7 @@ class Loop:
         if doors is not None:
             self._local.requests.doors = doors.counts
             doors.paged_keys = self._local.paged_keys.hinted
+            doors.count_input(self._local.memory)
             caches = node.local.caches
             doors.largest_pair_bytes = lambda: caches.largest_pair_bytes
         self._local.activity.directory = ConnectedClients(self._sockets, doors)
@@ -226,7 +227,9 @@ class Loop:
             self._destructive.on_turn(turn)
         if turn.control and self.recorder is not None:
             self.recorder.links.add_probes(turn.control)
+        unread = 0
         if self._transport.unread.behind:
+            unread = sum([line.unread for line in self._transport.unread.behind.values()])
             self._tell_of_cut(self._transport.unread.watch(self._local.now), config.UNREAD_MS_MAX)
         if self._sockets.security is not None:
             self._sockets.security.on_turn(self._local.now, self._doors, self._local.event)
@@ -243,6 +246,8 @@ class Loop:
                 self._local.event("oversized", self._doors.oversized.warnings.pop(0))
             if cut := self._doors.cut_deaf(self._local.now):
                 self._tell_of_cut(len(cut), config.UNSENT_MS_MAX, cut[0] if len(cut) == 1 else "")
+            unread += self._doors.kept_bytes
+        self._local.memory.unread = unread
         while self._sockets.strangers.warnings:
             self._local.event("address", self._sockets.strangers.warnings.pop(0))
         self._follow_ring()

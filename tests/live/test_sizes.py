@@ -1,56 +1,22 @@
 """Requests near each size limit of collections and scripts, on real nodes that may have 1 GB each."""
 
-import resource
 import socket
-import sys
-from contextlib import contextmanager
-from pathlib import Path
 
 import hiredis
 import pytest
 import redis
-from redis.backoff import NoBackoff
-from redis.retry import Retry
 
 from kvctl import Client
 from kvctl.operate.caches import declare_cache
-from kvctl.testing import cluster
 from kvnode import config
+from tests.harness.live.capped import LARGE, MB, ON_LINUX, capped, connect
 
-pytestmark = [
-    pytest.mark.skipif(sys.platform != "linux", reason="limits and reads the memory of a process"),
-    pytest.mark.timeout(900),
-]
-MB = 1024 * 1024
-CAP = 1_000_000_000
-LARGE = 900_000
+pytestmark = [ON_LINUX, pytest.mark.timeout(900)]
 
 
-def peak(pid):
-    """The most memory of a process, plus that of its children."""
-    own = int(Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) * 1024
-    return own + sum(map(peak, Path(f"/proc/{pid}/task/{pid}/children").read_text().split()))
-
-
-def connect(running, db=0):
-    url = f"{running.node('n1').redis_url}/{db}"
-    return redis.from_url(url, socket_timeout=300, retry=Retry(NoBackoff(), 0))
-
-
-@contextmanager
-def capped(nodes=1, most=CAP):
-    with cluster(nodes, settings={"max_pair_bytes": 1_000_000}) as running:
-        pids = [running._cluster.process(name).pid for name in running.nodes]
-        for pid in pids:
-            resource.prlimit(pid, resource.RLIMIT_DATA, (CAP, CAP))
-        yield running
-        print("peak MB:", [peak(pid) // MB for pid in pids])
-        assert max(map(peak, pids)) < most
-
-
-@pytest.fixture
-def client():
-    with capped() as running, connect(running) as client:
+@pytest.fixture(params=[1, pytest.param(3, marks=pytest.mark.slow)], ids=["one", "three"])
+def client(request):
+    with capped(request.param) as running, connect(running) as client:
         yield client
         assert client.incr("alive") == 1
 
@@ -181,6 +147,15 @@ def test_the_pages_of_one_command(client):
     client.rpush("big", b"x" * LARGE)
     assert_refused(client, "would read more", read, ("DEL", "big"))
     assert client.llen("big") == count + 1
+
+
+@pytest.mark.slow
+def test_the_keys_of_the_largest_multi_can_be_read_at_once(client):
+    keys = [f"k{number}" for number in range(config.COMMAND_BYTES_MAX // LARGE)]
+    assert all(transaction(client, *[("SET", key, b"y" * LARGE) for key in keys]))
+    assert client.exists(*keys) == len(keys)
+    assert client.mset(dict.fromkeys(keys, b"z" * LARGE))
+    assert client.mget(keys) == [b"z" * LARGE] * len(keys)
 
 
 @pytest.mark.slow

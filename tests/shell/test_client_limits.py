@@ -47,7 +47,7 @@ def test_stalled_subscribers_share_a_message_and_get_all_of_it_in_order() -> Non
             assert node.read(subscriber, b"end\r\n") == expected
         for subscriber in subscribers:
             subscriber.close()
-        node.until(lambda: not (node.doors.guests or node.doors._kept_bytes))
+        node.until(lambda: not (node.doors.guests or node.doors.kept_bytes))
 
 
 def test_beyond_the_total_the_subscribers_that_are_furthest_behind_go(monkeypatch) -> None:

@@ -7,6 +7,7 @@ stopping.py     which requests a node refuses once it was told to stop
 undeclared.py   requests wait while a new disk knows no declarations
 databases.py    gives the requests of clients their stored keys
 overload.py     how many requests may be in flight
+largevalues.py  gets and puts of large values wait for memory
 cachewrites.py  which writes a cache refuses
 diskfull.py     which writes are refused because disks are full
 starting.py     which failures of a node that has just started will pass

@@ -66,6 +66,8 @@ class ScriptJob(Struct, array_like=True, gc=False):
     """The most bytes of the replies and new strings of all its transactions."""
     may_group: bool = False
     """Whether every member can read consumer groups."""
+    memory_max: int = 0
+    """The `memory` beyond which no page is read; 0 for no limit."""
 
 
 class ScriptResult(Struct, array_like=True, omit_defaults=True, gc=False):
@@ -100,6 +102,8 @@ class ScriptResult(Struct, array_like=True, omit_defaults=True, gc=False):
     """The unsupported commands that scripts have called, each with the place of its transaction."""
     flows: tuple[QueueFlow, ...] = ()
     """What the changes do to lists and streams."""
+    memory: int = 0
+    """The size of the pages that it has read or asked for, with that of their elements as objects."""
 
 
 _encode = msgspec.msgpack.Encoder().encode

@@ -30,6 +30,7 @@ from kvnode.core.state.damage import DamagedRows
 from kvnode.core.state.events import EventLog
 from kvnode.core.state.intake import FileIntake
 from kvnode.core.state.members import Members
+from kvnode.core.state.memory import MemoryBudget
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.state.pagedkeys import PagedKeys
 from kvnode.core.state.peers import Peers
@@ -80,6 +81,7 @@ class Local:
         "me",
         "median_ahead",
         "members",
+        "memory",
         "now",
         "outbox",
         "paged_keys",
@@ -131,6 +133,7 @@ class Local:
         self.rng = rng
         self.settings = settings
         self.outbox = Outbox(store, me)
+        self.memory = MemoryBudget(settings.request_memory_bytes, self.outbox)
         self.contention = Contention()
         self.paged_keys = PagedKeys(self.outbox)
         self.caches = Caches(self.outbox, settings, lambda: self.now)

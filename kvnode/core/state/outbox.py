@@ -172,6 +172,10 @@ class Outbox:
         else:
             self.send(to, message)
 
+    def messages_to(self, to: Address) -> list[Message]:
+        """The sends and acks of this turn for an address."""
+        return [*self._sends.get(to, ()), *self._acks.get(to, ())]
+
     def note_unsynced(self, proposer: Address, votes: list[KeyVote]) -> None:
         """These votes rely on what was written so far."""
         turn = self._submitted if self._aside is None else self._number

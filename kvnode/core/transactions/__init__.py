@@ -16,6 +16,7 @@ forwarding.py    contended transactions go to one node
 receipts.py      what has become of a forwarded transaction
 moment.py        the one time at which the steps of a transaction are carried out
 sizes.py         whether the values of many keys fit into memory
+reservations.py  the memory of transactions outside the queue
 snapshots.py     transactions that only read, and the locked rows of a scan
 scripts.py       the way to the Lua process
 evaluator.py     runs a batch until it has its pages

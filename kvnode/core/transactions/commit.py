@@ -24,6 +24,7 @@ from kvnode.core.functions.content import version_of
 from kvnode.core.functions.evaluation import VERBATIM_PROTOCOL, swapping
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.state.local import Local
+from kvnode.core.state.memory import OUT_OF_MEMORY
 from kvnode.core.tasks.scheduler import Coroutine, Future, Tasks
 from kvnode.core.transactions.evaluator import Evaluator
 from kvnode.core.transactions.locking import (
@@ -91,6 +92,8 @@ class BatchCommit:
     _extra_keys = 0
     locks = False
     """Whether it has begun to stage or to lock."""
+    lacks_memory = False
+    """Whether it has given up for want of memory. Its transactions are not answered then."""
 
     def __init__(self, host: BatchHost, members: list[Pending]) -> None:
         self._host = host
@@ -330,7 +333,7 @@ class BatchCommit:
             if isinstance(result, Failed) and result.error == Error.OVERLOADED:
                 tries -= result is not EXPIRING  # that passes once the slowest clock has caught up
                 again = tries > 0 and local.now < self._deadline and not result.maybe_applied
-                again = again and not host.gives_way(self)
+                again = again and result is not OUT_OF_MEMORY and not host.gives_way(self)
             if isinstance(result, BatchPlan):
                 plan = result
             elif again:

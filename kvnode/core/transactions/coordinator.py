@@ -25,6 +25,7 @@ from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.together import UNREADABLE
 from kvnode.core.metering.counts import DOOR_PREFIX
 from kvnode.core.state.local import Local
+from kvnode.core.state.memory import OUT_OF_MEMORY
 from kvnode.core.state.ports import Publishes
 from kvnode.core.tasks.scheduler import Coroutine, Steps, Tasks
 from kvnode.core.transactions.bundles import Bundles
@@ -36,6 +37,7 @@ from kvnode.core.transactions.paged.pagedreads import PagedReads
 from kvnode.core.transactions.paged.wholevalues import WholeValues
 from kvnode.core.transactions.pending import OnOutcome, Pending
 from kvnode.core.transactions.queue import CommitQueue
+from kvnode.core.transactions.reservations import Reservations
 from kvnode.core.transactions.scripts import Scripts
 from kvnode.core.transactions.sizes import values_problem
 from kvnode.core.transactions.snapshots import CHANGING, Snapshots, replies_at_once
@@ -94,6 +96,7 @@ class Transactions:
         """Keys whose intents are being settled. Invariant: a task runs for each."""
         self.queue = CommitQueue(local, tasks, read_list, publisher, stage)
         self._bundles = Bundles(local, self.queue.add)
+        self._reservations = Reservations(local, self.on_transact)
         self._finishing = self.queue.finishing
         self.scripts = Scripts(local, tasks)
         self._paged_reads = PagedReads(local, tasks.rids, self.queue.evaluator)
@@ -112,6 +115,10 @@ class Transactions:
             refusal = Error.REFUSED, f"{local.me} is no member of this cluster: ask one that is"
         elif self.tasks.transactions >= config.TRANSACTIONS_MAX:
             refusal = Error.OVERLOADED, f"{config.TRANSACTIONS_MAX} transactions are under way here"
+        elif steps * local.caches.largest_pair_bytes > 2 * local.memory.small and (
+            not self._reservations.admits(client, ask, keys, functions)
+        ):
+            return None
         elif len(keys) > 1 and (too_much := values_problem(local, ask, keys)):
             return self._answer(client, ask.rid, too_much)
         elif ask.messages:
@@ -145,6 +152,8 @@ class Transactions:
         """A transaction for the commit queue. Clients of Redis and memcached have no deadline of their own."""
         now, timeout = self._local.now, self._timeout(ask)
         pending = Pending(ask, keys, answer, timeout, now + timeout, client)
+        if self._local.memory.unanswered:
+            self._reservations.give_back(client, ask)
         if keys and keys[0] >= TABLES_HEADER:
             pending.must_lock = True
             pending.may_forward = False
@@ -244,10 +253,11 @@ class Transactions:
 
     def _read_pages(self, client: Address, ask: Transact, deadline: Millis) -> Coroutine[None]:
         self._local.counters["paged_reads"] += 1
-        result = yield from self._paged_reads.read(
-            Batch([(client, ask)], has_scripts=False), ask.keys
-        )
+        batch = Batch([(client, ask)], False, holder=self._reservations.holder(client, ask))
+        result = yield from self._paged_reads.read(batch, ask.keys)
         match result:
+            case Failed() if result is OUT_OF_MEMORY:
+                self._reservations.wait(client, ask, batch.wanted_bytes)
             case (bytes(packed),):
                 self._send(client, ask, packed)
             case Failed(message=CHANGING.message):
@@ -319,8 +329,15 @@ class Transactions:
 
     def _read(self, client: Address, ask: Transact, deadline: Millis) -> Coroutine[None]:
         """Carry out a transaction that only reads."""
-        answer = partial(self._after_first_try, client, ask)
-        snapshots = Snapshots(self._local, self.tasks, deadline)
+        snapshots = Snapshots(
+            self._local, self.tasks, deadline, self._reservations.holder(client, ask)
+        )
+
+        def answer(result: Reply | Failed) -> None:
+            if result is OUT_OF_MEMORY:
+                return self._reservations.wait(client, ask, snapshots.size)
+            return self._after_first_try(client, ask, result)
+
         if ask.pipelined and not ask.watched:
             return answer((yield from snapshots.in_order(ask)))
         while (result := (yield from snapshots.at_one_moment(ask, ask.keys))) is CHANGING:

@@ -7,7 +7,7 @@ decides whether an evaluation counts (`commit.py`, `pagedreads.py`).
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
 from functools import partial
 from operator import attrgetter
 from typing import TypeAlias
@@ -24,6 +24,7 @@ from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.paged import paging
 from kvnode.core.functions.paged.reader import READS_TOO_MUCH
 from kvnode.core.state.local import Local
+from kvnode.core.state.memory import OUT_OF_MEMORY
 from kvnode.core.state.ports import Publishes
 from kvnode.core.state.questions import Asker
 from kvnode.core.tasks.scheduler import Coroutine, Outcome, Steps
@@ -65,6 +66,12 @@ class Batch(Struct, eq=False, gc=False):
     has_scripts: bool
     sliced: bool = False
     """Whether its evaluation may take several turns. A read outside the queue would find its pages changed."""
+    holder: Hashable = None
+    """For whom it takes memory; None if its caller has that."""
+    input_bytes: int = 0
+    """The size of the values on which it is evaluated."""
+    wanted_bytes: int = 0
+    """After `OUT_OF_MEMORY`: the memory for which it should wait."""
     seed: int = 0
     pages: dict[bytes, bytes] = {}
     """Those that were fetched for it, by their digests."""
@@ -99,6 +106,7 @@ class Evaluator:
         self._rids = rids
         self._publisher = publisher
         self._clock = ScriptClock()
+        self._pool = local.memory.transactions
         self.costs = ScriptCosts()
         self.slices = SlicedEvaluations(local.outbox)
         self.copies = Copies(local, rids)
@@ -115,6 +123,9 @@ class Evaluator:
         job = self._job(batch, contents, wall)
         while True:
             result: Outcome
+            if batch.holder is not None and (self._pool.held or self._pool.waiting):
+                small = local.memory.small * len(batch.requests)
+                job.memory_max = max(small, self._pool.room_for(batch.holder))
             if batch.has_scripts:
                 patience = local.now + config.SCRIPT_WAIT_S * 1000
                 (result,) = yield [job]
@@ -129,6 +140,8 @@ class Evaluator:
                 return NO_LUA
             if result.work_us or result.pages_read:
                 local.activity.evaluated(batch.requests, result.work_us, result.pages_read)
+            if not self._has_memory(batch, job, result):
+                return OUT_OF_MEMORY
             if result.missing_pages or result.missing_keys:
                 if stop := (yield from self._after_discarded(batch, job, result)):
                     return stop
@@ -153,6 +166,26 @@ class Evaluator:
                 local.paged_keys.note(key, changes.get(key, content).kind)
         after = time_of(result.latest) if result.latest else 0
         return tuple(result.replies), changes, after
+
+    def _has_memory(self, batch: Batch, job: ScriptJob, result: ScriptResult) -> bool:
+        """Take the memory for the result of a run. False if that has to be discarded."""
+        if 0 < job.memory_max < result.memory:  # nobody knows how much more it would have read
+            batch.wanted_bytes = max(4 * result.memory, self._pool.capacity // 4)
+            return False
+        made = 0
+        for reply in result.replies:
+            made += len(reply)
+        for content in result.changes.values():
+            made += len(content.value or b"")
+        read = batch.input_bytes + result.memory
+        return made + read <= self._local.memory.small or self.reserve(batch, max(made, read))
+
+    def reserve(self, batch: Batch, size: int) -> bool:
+        """Let a batch hold so much memory. False if it has to give up, and wait."""
+        if batch.holder is None or size <= self._local.memory.small * len(batch.requests):
+            return True
+        batch.wanted_bytes = size
+        return self._pool.take(batch.holder, size)
 
     def refuse_after_all(self, batch: Batch, problem: Problem) -> Evaluated:
         """`refusal_of` a batch that was evaluated, and so may have staged messages."""

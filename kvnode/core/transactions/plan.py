@@ -17,6 +17,7 @@ from kvnode.core.functions.content import Changes, Problem, refused_read
 from kvnode.core.functions.paged.reader import DAMAGED
 from kvnode.core.functions.stored import content_of, newest_of
 from kvnode.core.state.local import Local
+from kvnode.core.state.memory import OUT_OF_MEMORY
 from kvnode.core.tasks.scheduler import Coroutine, Tasks
 from kvnode.core.transactions.copies import STALE_HEAD, UNWRITTEN
 from kvnode.core.transactions.evaluator import Batch, Evaluator, MoreKeys, refusal_of
@@ -78,6 +79,10 @@ class Planner:
         self._members = members
         first = members[0]
         self.batch = Batch([], first.has_scripts, True)
+        if not (
+            first.must_lock and first.client == local.me
+        ):  # else it is part of an admitted request
+            self.batch.holder = first
         keys = first.keys if first.only_own_keys else first.request.keys
         if len(members) > 1:
             keys = list({key: None for each in members for key in each.request.keys})
@@ -105,7 +110,7 @@ class Planner:
         batch.requests = requests = []
         for each in self._members:
             requests.append((each.client or each.origin or local.me, each.request))
-        batch.discarded_runs = 0
+        batch.discarded_runs = batch.input_bytes = 0
         if locked:
             self._keep_pages(known.values())
         reads: Changes = {}
@@ -113,16 +118,14 @@ class Planner:
         wall: WallMillis | None = None
         while True:
             unknown = self._guess(wanted, known, reads)
-            if unknown and not locked:
-                held_first = self._read_by_its_hold(unknown)
-                fetched = [key for key in unknown if key != held_first]
-                if failure := (yield from self._fetch(fetched, reads, timeout)):
-                    return failure
-                if held_first is not None:
-                    if not has_head(reads):
-                        return BatchPlan(reads)
-                    if failure := (yield from self._fetch([held_first], reads, timeout)):
-                        return failure
+            if unknown is None:
+                return OUT_OF_MEMORY
+            if (
+                unknown
+                and not locked
+                and (stop := (yield from self._learn(unknown, reads, timeout)))
+            ):
+                return stop
             certain = locked and reads.keys() <= known.keys()
             wall = moment_of(reads.values(), wall or local.cluster_wall)
             if wall is None:
@@ -163,6 +166,19 @@ class Planner:
                 self._leave_out_unused(reads, known if locked else ())
             return BatchPlan(reads, wall, *evaluated) if isinstance(evaluated, tuple) else evaluated
 
+    def _learn(
+        self, unknown: list[bytes], reads: Changes, timeout: Millis
+    ) -> Coroutine[BatchPlan | Failed | None]:
+        """Fetch the keys of other nodes. Ends with None if the batch can be evaluated now."""
+        held_first = self._read_by_its_hold(unknown)
+        fetched = [key for key in unknown if key != held_first]
+        failure = yield from self._fetch(fetched, reads, timeout)
+        if failure or held_first is None:
+            return failure
+        if not has_head(reads):
+            return BatchPlan(reads)
+        return (yield from self._fetch([held_first], reads, timeout))
+
     def _read_by_its_hold(self, unknown: list[bytes]) -> bytes | None:
         """The key of other nodes that needs no read: the first one, which is held before all others,
         and gets its new value with the commit. A script or a large collection would keep it locked for long.
@@ -188,14 +204,23 @@ class Planner:
 
     def _guess(
         self, keys: Iterable[bytes], known: Mapping[bytes, Content], reads: Changes
-    ) -> list[bytes]:
-        """Add a content for each key to `reads`. Returns those of which this node knows nothing."""
-        unknown = []
+    ) -> list[bytes] | None:
+        """Add a content for each key to `reads`. Returns those of which this node knows nothing; None if
+        there is no memory for the values.
+        """
+        unknown, batch, small = [], self.batch, self._local.memory.small
         for key in keys:
             content = known.get(key) or self._evaluator.copies.guess(key) or self._fetched.get(key)
             reads[key] = content or GONE
             if content is None:
                 unknown.append(key)
+            elif content.value:
+                batch.input_bytes += len(content.value)
+                if batch.input_bytes > small and not self._evaluator.reserve(
+                    batch, batch.input_bytes
+                ):
+                    batch.wanted_bytes = batch.input_bytes * len(self.keys) // len(reads)
+                    return None
         return unknown
 
     def _fetch(
@@ -219,6 +244,7 @@ class Planner:
             else:
                 self.failed_keys |= {key}
                 failure = Failed(0, 0, answer.error, answer.message, answer.hint)
+            self.batch.input_bytes += len(reads[key].value or b"")
         return failure
 
     def was_fetched(self, key: bytes, content: Content) -> bool:

@@ -22,8 +22,9 @@ from kvnode.core.functions import Reply
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.local import Local
+from kvnode.core.state.memory import OUT_OF_MEMORY
 from kvnode.core.state.ports import Publishes
-from kvnode.core.tasks.scheduler import Coroutine, Tasks
+from kvnode.core.tasks.scheduler import Coroutine, Future, Tasks
 from kvnode.core.transactions.commit import BatchCommit, ReadList
 from kvnode.core.transactions.evaluator import Evaluator
 from kvnode.core.transactions.forwarding import Forwarding
@@ -66,6 +67,7 @@ class CommitQueue:
         self.read_list = read_list
         self.stage = stage
         self._publisher = publisher
+        self._memory = local.memory.transactions
         self.evaluator = Evaluator(local, tasks.rids, publisher)
         self.forwarding = Forwarding(local, tasks, self.add)
         self.finishing: set[int] = set()
@@ -124,17 +126,51 @@ class CommitQueue:
     def _run(self, commit: BatchCommit) -> Coroutine[None]:
         try:
             yield from commit.run()
+            while commit.lacks_memory:
+                commit = self._replace(commit)
+                if (yield from self._await_memory(commit)):
+                    commit = self._replace(commit)
+                    yield from commit.run()
         except AssertionError:
             raise
         except Exception as bug:  # noqa: BLE001 -- its keys must not stay claimed
             self.finish(commit, _BUG)
             self.local.outbox.soon(_raise, bug)
+        if self._memory.held:
+            self._memory.release(commit.planner.batch.holder)
         del self._running[commit]
         for key in commit.claimed:
             if self._claims.get(key) is commit:
                 del self._claims[key]
         if self.waiting:
             self.due.append(commit)  # not at once: a long line that fails would all be on the stack
+
+    def _replace(self, old: BatchCommit) -> BatchCommit:
+        """A batch of the same transactions that begins now, and has read nothing. It keeps their turn."""
+        new = BatchCommit(self, old.members)
+        new.planner.batch.holder = old.planner.batch.holder
+        new.planner.batch.wanted_bytes = old.planner.batch.wanted_bytes
+        del self._running[old]
+        self._running[new] = None
+        for key in old.claimed:
+            if self._claims.get(key) is old:
+                del self._claims[key]
+        for key in new.claimed:
+            self._claims.setdefault(key, new)
+        return new
+
+    def _await_memory(self, commit: BatchCommit) -> Coroutine[bool]:
+        """Wait, without a lock, and refuse the transactions whose time runs out. False if none is left."""
+        batch, members, granted = commit.planner.batch, commit.members, False
+        while members and not granted:
+            answer, deadline = Future(), min([each.begins_by for each in members])
+            self._memory.wait(batch.holder, batch.wanted_bytes, deadline, answer.resolve)
+            granted = yield answer
+            late = self.local.now if granted else max(deadline, self.local.now)
+            for each in [each for each in members if each.begins_by <= late]:
+                members.remove(each)
+                each.answer(OUT_OF_MEMORY)
+        return bool(members)
 
     def dispatch(self) -> None:
         """Begin all whose turn has come, and refuse those that have waited for too long."""
@@ -236,6 +272,10 @@ class CommitQueue:
                 self.local.queues.committed(flows)
             for place, each in enumerate(members):
                 each.answer(result[place])  # type: ignore[arg-type]
+            return
+        if result is OUT_OF_MEMORY:
+            commit.members = members
+            commit.lacks_memory = True
             return
         again = []
         if is_committed(result) is False:

@@ -18,11 +18,12 @@ from kvnode.core.functions.registry import Functions
 from kvnode.core.functions.replies import Replies
 from kvnode.core.functions.stored import content_of, newest_of
 from kvnode.core.state.local import Local
+from kvnode.core.state.memory import OUT_OF_MEMORY, RequestId
 from kvnode.core.tasks.scheduler import Coroutine, Tasks
 from kvnode.core.transactions.moment import moment_of
 from kvnode.core.values.versions import with_register
 from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
-from kvnode.protocol.requests import TOO_BUSY
+from kvnode.protocol.requests import NO_MEMORY, TOO_BUSY
 from kvnode.protocol.transactions import KEYS_CHANGING, KeyStep, Transact
 from kvnode.protocol.types import (
     DEFAULT,
@@ -45,7 +46,13 @@ CHANGING = Failed(0, 0, Error.OVERLOADED, KEYS_CHANGING)
 class Snapshots:
     """The readings of one request."""
 
-    def __init__(self, local: Local, tasks: Tasks, deadline: Millis) -> None:
+    def __init__(
+        self, local: Local, tasks: Tasks, deadline: Millis, holder: RequestId | None = None
+    ) -> None:
+        """holder: for whom it takes memory, if its caller does not have that."""
+        self._holder = holder
+        self.size = 0
+        """After `OUT_OF_MEMORY`: the memory for which the request should wait."""
         self._local = local
         self._tasks = tasks
         self._rids = tasks.rids
@@ -67,6 +74,9 @@ class Snapshots:
             refused: dict[bytes, Failed] = {}
             for ask, answer in zip(asks, (yield asks), strict=True):
                 if isinstance(answer, Failed):
+                    if answer.message == NO_MEMORY and self._is_unreserved():
+                        self.size = self._local.memory.transactions.capacity // 2
+                        return OUT_OF_MEMORY  # its owners have found it large
                     if answer.message != TOO_BUSY:
                         return replace(answer, maybe_applied=False)
                     refused[ask.key] = answer
@@ -81,7 +91,14 @@ class Snapshots:
                     return next(iter(refused.values()))
                 yield self._tasks.sleep(config.INBOX_MS)
             keys = refused
+        memory, self.size = self._local.memory, sum(map(len, reading.values()))
+        is_large = self._holder is not None and self.size > memory.small
+        if is_large and not memory.transactions.take(self._holder, self.size):
+            return OUT_OF_MEMORY
         return reading if self._local.now < self._deadline else CHANGING
+
+    def _is_unreserved(self) -> bool:
+        return self._holder is not None and self._holder not in self._local.memory.transactions.held
 
     def _may_ask_again(self, reading: Reading) -> bool:
         has_time = self._local.now + 2 * config.INBOX_MS < self._deadline

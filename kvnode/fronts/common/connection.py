@@ -18,17 +18,20 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.auth.guard import Login
 from kvnode.core.functions import Problem, Reply
+from kvnode.core.functions.content import refused_read
 from kvnode.core.functions.registry import Functions
 from kvnode.core.metering.counts import ClientUsage, CommandCounts, PortCounts
 from kvnode.fronts.common.asking import Known, Question, Run, Together
 from kvnode.fronts.common.barrier import Barrier, unread_keys
 from kvnode.fronts.common.pipeline import Packer, Pipeline
 from kvnode.protocol.notifications import Push, Topic
+from kvnode.protocol.requests import NO_MEMORY
 
 TOO_LONG = Problem(
     "ERR the pipeline is too long, and this was not carried out: unread replies and waiting commands "
     f"may have {config.PIPELINE_BYTES_MAX >> 20} MB on a node. Send fewer commands before you read"
 )
+NO_MEMORY_NOW = refused_read(f"TRYAGAIN {NO_MEMORY}")
 
 
 class Due(Struct, frozen=True, gc=False):
@@ -137,6 +140,15 @@ class Connection(ABC):
     def sole_command(self) -> str:
         """The name of the command under way; empty if there are several."""
         return "" if len(self._pipeline.entries) + self.deferred > 1 else self.command
+
+    @property
+    @abstractmethod
+    def unfinished_bytes(self) -> int:
+        """The size of the command that is half received, and of the open transaction."""
+
+    @abstractmethod
+    def discard_unfinished(self) -> None:
+        """Free those bytes, and refuse what they belong to."""
 
     def count_error(self, reply: bytes) -> None:  # noqa: B027 -- not needed without `error_marks`
         """Count a packed reply that begins with one of `error_marks`, if it is an error."""

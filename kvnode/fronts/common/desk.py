@@ -44,7 +44,7 @@ from kvnode.fronts.common.asking import (
     Together,
     Walk,
 )
-from kvnode.fronts.common.connection import Connection
+from kvnode.fronts.common.connection import NO_MEMORY_NOW, Connection
 from kvnode.fronts.common.lookups import EMPTY, Lookups
 from kvnode.fronts.common.oversized import Oversized
 from kvnode.protocol import messages as m
@@ -53,7 +53,7 @@ from kvnode.protocol.redis.databases import MARK, STORED, are_usual, key_problem
 from kvnode.protocol.redis.kinds import kind_name
 from kvnode.protocol.redis.pages import head_of, without_heads
 from kvnode.protocol.redis.patterns import matches, prefix_of
-from kvnode.protocol.requests import EVENTUAL_KEY
+from kvnode.protocol.requests import EVENTUAL_KEY, NO_MEMORY
 from kvnode.protocol.transactions import TOO_LARGE_TRANSACTION, KeyStep
 from kvnode.protocol.types import (
     DEFAULT,
@@ -574,6 +574,8 @@ def problem_of(failed: m.Failed, *, reads: bool) -> Problem:
     match failed.error:
         case m.Error.UNAVAILABLE:
             return Problem(f"CLUSTERDOWN {text}")
+        case m.Error.OVERLOADED if failed.message == NO_MEMORY:
+            return NO_MEMORY_NOW
         case m.Error.OVERLOADED | m.Error.INDETERMINATE | m.Error.REFUSED:
             return Problem(f"TRYAGAIN {text}")
         case m.Error.CONFLICT if failed.message == EVENTUAL_KEY:

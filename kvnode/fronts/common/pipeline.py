@@ -334,7 +334,7 @@ def _fails_all(functions: Functions, entries: list[Entry], problem: Problem) -> 
     """Whether the error of a group is that of each of its commands."""
     if problem.text.startswith(NOT_SURE):
         return True
-    if _lacks_room(problem):
+    if _lacks_room(problem) or problem.unread:
         return False
     keys = {run.key for entry in entries for run in _runs(functions, entry)}
     return len(keys) == 1 and problem.text.startswith(("CLUSTERDOWN", "TRYAGAIN", "LOADING"))

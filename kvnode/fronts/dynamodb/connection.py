@@ -1,8 +1,8 @@
 """One HTTP connection of a DynamoDB client.
 
 Promises: requests are carried out and answered one after the other. One that its headers rule out is
-refused at once, and its body is not kept. All connections together keep `TABLE_BODIES_BYTES_MAX` of long
-bodies. Never: serves a web page: browsers send `Origin` with every POST, also after DNS rebinding.
+refused at once, and its body is not kept. Never: serves a web page: browsers send `Origin`
+with every POST, also after DNS rebinding.
 """
 
 from __future__ import annotations
@@ -47,8 +47,6 @@ class HttpDoor(Struct):
     node: bytes
     secret: bytes = b""
     """The cluster's secret key; empty without keys."""
-    kept_bytes: int = 0
-    """Invariant: the bytes of all bodies that have come and are not answered."""
 
 
 class HttpConnection(Guarded):
@@ -68,7 +66,7 @@ class HttpConnection(Guarded):
         """Bytes since the last end of a head or part of a body."""
         self._waiting: deque[HttpRequest] = deque()
         self._asked: HttpRequest | None = None
-        self._kept_bytes = self._answered = 0
+        self._answered = 0
         self._output = self._date = b""
 
     @property
@@ -80,6 +78,15 @@ class HttpConnection(Guarded):
     def idle(self) -> bool:
         """Whether all requests are answered."""
         return not (self._waiting or self._asked)
+
+    @property
+    def unfinished_bytes(self) -> int:
+        """The size of the body that is half received."""
+        return len(self._body)
+
+    def discard_unfinished(self) -> None:
+        """Free it, and throttle its request."""
+        self._reject(ApiError(errors.THROTTLED, "Too many large requests are at this node"))
 
     def _refusal_text(self) -> bytes:
         return b""
@@ -95,7 +102,6 @@ class HttpConnection(Guarded):
 
     def release(self) -> None:
         """The connection is closed."""
-        self._keep(-self._kept_bytes)
         self._waiting.clear()
         self._body, self._asked, self._closing = bytearray(), None, True
         vars(self).pop("_parser", None)  # it refers to this connection
@@ -178,13 +184,8 @@ class HttpConnection(Guarded):
         if self._skips:
             return
         self._body += part
-        self._keep(len(part))
-        if len(self._body) <= config.TABLE_HEAD_BYTES_MAX:
-            return
         if len(self._body) > config.TABLE_BODY_BYTES_MAX:
             self._reject(_too_large(errors.TOO_LARGE, "body", config.TABLE_BODY_BYTES_MAX))
-        elif self._door.kept_bytes > config.TABLE_BODIES_BYTES_MAX:
-            self._reject(ApiError(errors.THROTTLED, "Too many large requests are at this node"))
 
     def on_message_complete(self) -> None:
         if self._parser.should_upgrade():
@@ -233,16 +234,11 @@ class HttpConnection(Guarded):
 
     def _reject(self, error: ApiError) -> None:
         if not self._skips:
-            self._keep(-len(self._body))
             self._body, self._skips = bytearray(), True
             self._awaits_continue = False
             request = self._request or HttpRequest(b"", {}, b"")
             request.error = error
             self._waiting.append(request)
-
-    def _keep(self, size: int) -> None:
-        self._kept_bytes += size
-        self._door.kept_bytes += size
 
     # ---- the node's side -------------------------------------------------------------------
 
@@ -303,7 +299,6 @@ class HttpConnection(Guarded):
             return  # the connection is closed
         if status != 200:
             self.usage.errors[errors.name_in(body)] += 1
-        self._keep(-len(request.body))
         self._asked, self._answered = None, self._answered + 1
         connection = b""
         if self._closing and not self._waiting:

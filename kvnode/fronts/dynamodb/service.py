@@ -7,7 +7,6 @@ Input: TableRequest, ReadRange, RangeRead, ItemsCommitted, lost peers, ticks.
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -17,6 +16,7 @@ from kvnode.core.ranges.copies import SingleCopies, Stamping
 from kvnode.core.ranges.majority import Ranges
 from kvnode.core.state.dispatch import Handled, from_client, from_node
 from kvnode.core.state.local import Local
+from kvnode.core.state.memory import MemoryPool
 from kvnode.core.state.outbox import Turn
 from kvnode.core.tasks.api import CoreApi
 from kvnode.core.tasks.scheduler import Tasks
@@ -75,11 +75,10 @@ class TableService:
             ItemReader(core, catalog, copies, throttle),
             Queries(core, catalog, ranges, copies, throttle),
         )
-        self._line: deque[tuple[ClientId, Invocation, int]] = deque()
         self._writing: set[tuple[ClientId, int]] = set()
         """The requests under way that write items."""
-        self._work_bytes = 0
-        """Invariant: what the requests under way are reckoned to need."""
+        self._under_way: dict[tuple[ClientId, int], MemoryPool] = {}
+        """Request that has begun -> the pool of its memory."""
         self._in_force: tuple[Fault, ...] = ()
         self._used = False
         """Whether anything about tables has come since the last tick."""
@@ -122,11 +121,15 @@ class TableService:
         try:
             weight = self._weight_of(request)
         except ApiError as error:
-            return self._answer(client, request.rid, 0, error)
+            return self._answer(client, request.rid, error)
         call = Invocation(request, local.now + config.TABLE_REQUEST_MS, local.cluster_wall, client)
-        if self._line or self._work_bytes >= config.TABLE_WORK_BYTES:
-            return self._line.append((client, call, weight))
-        return self._begin(client, call, weight)
+        pool, holder = local.memory.items, (client, request.rid)
+        if weight >= config.PAGE_WORK_BYTES:
+            pool, weight = local.memory.transactions, 2 * weight  # as JSON, and as it is stored
+        if pool.take(holder, weight):
+            return self._begin(client, call, pool, True)
+        deadline = local.now + config.TABLE_REQUEST_MS / 2
+        return pool.wait(holder, weight, deadline, partial(self._begin, client, call, pool))
 
     def _weight_of(self, request: TableRequest) -> int:
         """The memory that a request is reckoned to need. Raises `ApiError` if it cannot be served."""
@@ -138,24 +141,34 @@ class TableService:
             return least
         return max(least, len(body) + p.count_marks(body) * config.MARK_BYTES)
 
-    def _begin(self, client: ClientId, call: Invocation, weight: int) -> None:
+    def _begin(self, client: ClientId, call: Invocation, pool: MemoryPool, granted: bool) -> None:
         request = call.request
+        if not granted:
+            busy = ApiError(errors.THROTTLED, f"{self._local.me} has too many requests under way")
+            return self._answer(client, request.rid, busy)
+        self._under_way[client, request.rid] = pool
         operation = OPERATIONS[request.operation]
         try:
             coroutine = operation.handler(self._handlers)(
                 call, p.decode(operation.input, request.body)
             )
         except ApiError as error:
-            return self._answer(client, request.rid, 0, error)
-        self._work_bytes += weight
+            return self._answer(client, request.rid, error)
+        except Exception:
+            self._release((client, request.rid))
+            raise
         if operation.role is WRITE:
             self._writing.add((client, request.rid))
-        return self._core.start(coroutine, partial(self._answer, client, request.rid, weight))
+        return self._core.start(coroutine, partial(self._answer, client, request.rid))
 
-    def _answer(self, client: ClientId, rid: int, weight: int, result: object) -> None:
+    def _release(self, holder: tuple[ClientId, int]) -> None:
+        self._writing.discard(holder)
+        if pool := self._under_way.pop(holder, None):
+            pool.release(holder)
+
+    def _answer(self, client: ClientId, rid: int, result: object) -> None:
         local = self._local
-        self._work_bytes -= weight
-        self._writing.discard((client, rid))
+        self._release((client, rid))
         reply: Any
         if isinstance(result, ApiError):
             # Only a fault shows conflicts. Others may be with a transaction of ours, as for an index.
@@ -166,18 +179,6 @@ class TableService:
         else:
             reply = TableReply(rid, 200, encode_json(result))
         local.outbox.send(client, reply)
-        if self._line and weight:
-            local.outbox.soon(self._go_on, None)
-
-    def _go_on(self, _: None = None) -> None:
-        """Begin the requests for which there is room, and refuse those that have waited too long."""
-        line, late = self._line, self._local.now + config.TABLE_REQUEST_MS / 2
-        while line and line[0][1].deadline < late:
-            client, call, _weight = line.popleft()
-            busy = ApiError(errors.THROTTLED, f"{self._local.me} has too many requests under way")
-            self._answer(client, call.request.rid, 0, busy)
-        while line and self._work_bytes < config.TABLE_WORK_BYTES:
-            self._begin(*line.popleft())
 
     def on_faults(self) -> None:
         """The faults in force may have changed."""
@@ -188,13 +189,11 @@ class TableService:
         self.copies.on_tick(self._local.now)
 
     def on_tick(self, now: Millis) -> None:
-        """Serve the line, and look for jobs."""
+        """Look for jobs."""
         self._used = False
         if self._in_force:
             self.on_faults()
         self.copies.on_tick(now)
-        if self._line:
-            self._go_on()
         if now >= self._jobs.survey_at:
             self._jobs.survey()
 
@@ -206,10 +205,9 @@ class TableService:
     @property
     def busy(self) -> bool:
         """Whether a client still waits for an answer."""
-        return bool(self._work_bytes or self._line)
+        return bool(self._under_way)
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         self.copies.check_invariants()
-        assert self._work_bytes >= 0, "a request was answered twice"
-        assert not (self._work_bytes and self._tasks.idle), "a request waits for nothing"
+        assert not (self._under_way and self._tasks.idle), "a request waits for nothing"

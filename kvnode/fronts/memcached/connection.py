@@ -199,6 +199,19 @@ class MemcachedConnection(Connection):
         elif reply.startswith((b"ERROR", b"CLIENT_ERROR", b"SERVER_ERROR")):
             self.usage.errors[reply.split(maxsplit=1)[0].decode()] += 1
 
+    @property
+    def unfinished_bytes(self) -> int:
+        """The size of the command that is half received."""
+        return 0 if self._parser is None else self._parser.unfinished_bytes
+
+    def discard_unfinished(self) -> None:
+        """End the connection, as memcached does when it has no memory for a request."""
+        if isinstance(self._parser, Lines):
+            line = b"SERVER_ERROR out of memory reading request\r\n"
+            self._pipeline.add(Known(None), lambda _: line)
+        self._parser = None
+        self._closing = True
+
     def _refusal_text(self) -> bytes:
         if isinstance(self._parser, Packets):
             return binary.failure(Packet(binary.NOOP, 0), TOO_LONG)

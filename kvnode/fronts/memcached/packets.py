@@ -89,6 +89,11 @@ class Packets:
         self._skipped = 0
         """Bytes that are still to be dropped, of a value that is too large."""
 
+    @property
+    def unfinished_bytes(self) -> int:
+        """The size of the command that is half received."""
+        return len(self._buffer)
+
     def feed(self, data: bytes) -> list[Packet]:
         """The requests that are complete with these bytes."""
         self._buffer += data

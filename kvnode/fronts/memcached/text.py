@@ -57,6 +57,11 @@ class Lines:
         self._skipped = 0
         """Bytes that are still to be dropped, of data that was too large."""
 
+    @property
+    def unfinished_bytes(self) -> int:
+        """The size of the command that is half received."""
+        return len(self._buffer)
+
     def feed(self, data: bytes) -> list[CommandLine]:
         """The commands that are complete with these bytes."""
         self._buffer += data

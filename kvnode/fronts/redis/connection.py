@@ -34,7 +34,7 @@ from kvnode.fronts.common.asking import (
     Then,
     first_problem,
 )
-from kvnode.fronts.common.connection import TOO_LONG, Connection, Listener
+from kvnode.fronts.common.connection import NO_MEMORY_NOW, TOO_LONG, Connection, Listener
 from kvnode.fronts.common.databases import in_database
 from kvnode.fronts.common.pipeline import Packer
 from kvnode.fronts.redis import answers, blocking, databases, pubsub, scans, xread
@@ -45,7 +45,7 @@ from kvnode.fronts.redis.errorstats import ErrorStats
 from kvnode.fronts.redis.functions.declared import FUNCTIONS, LOOKUPS
 from kvnode.fronts.redis.keyed import PLAIN, in_mode, request_of
 from kvnode.fronts.redis.modes import mode_in
-from kvnode.fronts.redis.resp import NULL_ARRAY, Command, Requests, pack, pack_pushes
+from kvnode.fronts.redis.resp import DISCARDED, NULL_ARRAY, Command, Requests, pack, pack_pushes
 from kvnode.fronts.redis.scripts.requests import EVALSHA, ScriptCache, pack_only
 from kvnode.fronts.redis.table import ON_KEYS, Handler, code_in
 from kvnode.fronts.redis.transaction import NOT_ON_KEYS, transaction
@@ -110,7 +110,7 @@ ORDERS = {b"connection": True, b"keys": False}
 class RedisConnection(Connection):
     """The state that Redis keeps for a client, and the commands that change it."""
 
-    __slots__ = ("_errors",)
+    __slots__ = ("_discarded", "_errors")
 
     functions = FUNCTIONS
     lookups = LOOKUPS
@@ -162,6 +162,8 @@ class RedisConnection(Connection):
         self._queued_bytes = 0
         self._spoilt = False
         """Whether one of them was wrong."""
+        self._discarded = False
+        """Whether they were dropped for want of memory."""
         self._watched: dict[bytes, Reply] = {}
         """Watched key -> its version, once the node has told it."""
         self._follows = False
@@ -191,6 +193,8 @@ class RedisConnection(Connection):
             self.command = name = NAMES.get(word) or NAMES.get(word.upper(), UNKNOWN_COMMAND)
             self.counts[name] += 1
         self.port.total += len(commands)
+        if self._discarded:
+            self.discard_unfinished()
         return commands
 
     def count_error(self, reply: bytes) -> None:
@@ -241,6 +245,19 @@ class RedisConnection(Connection):
     def queued(self) -> int:
         """How many commands its open transaction has; -1 without one."""
         return -1 if self._queue is None else len(self._queue)
+
+    @property
+    def unfinished_bytes(self) -> int:
+        """The size of the command that is half received, and of the open transaction."""
+        return self._requests.unfinished_bytes + (self._queued_bytes if self._queue else 0)
+
+    def discard_unfinished(self) -> None:
+        """Free those bytes. The command gets an error, and so does `EXEC`, which is too short to be dropped."""
+        if self._requests.unfinished_bytes > config.INLINE_BYTES_MAX:
+            self._requests.discard()
+        if self._queue is not None:
+            self._queue.clear()
+            self._discarded = True
 
     def _take_on(self, commands: list[Command]) -> None:
         self._accept_all(commands)
@@ -305,7 +322,8 @@ class RedisConnection(Connection):
             self._accept_subscribing(spec.name, command[1:])
             return
         if self._queue is not None and spec.name not in AT_ONCE:
-            self._queue.append((spec, command))
+            if not self._discarded:
+                self._queue.append((spec, command))
             request: Request = Known(QUEUED)
         elif spec.handler is Handler.BLOCKING:
             request = self._blocking(spec, command, waits=True)
@@ -318,7 +336,10 @@ class RedisConnection(Connection):
 
     def _refuse(self, command: Command, problem: Problem) -> None:
         """Answer a command that is not accepted. It spoils an open transaction."""
-        self._report_unsupported(reported_name(command))
+        if command is DISCARDED:
+            problem = NO_MEMORY_NOW
+        else:
+            self._report_unsupported(reported_name(command))
         self._spoilt = True
         packer = self._packer()
         if is_probe(command):
@@ -663,6 +684,9 @@ class RedisConnection(Connection):
         if queue is None:
             return Known(Problem("ERR EXEC without MULTI"))
         self._queue, self._watched = None, {}
+        if self._discarded:
+            self._discarded = False
+            return Known(NO_MEMORY_NOW)
         if spoilt:
             return Known(EXECABORT)
         before = self._state()
@@ -723,6 +747,7 @@ class RedisConnection(Connection):
         if self._queue is None:
             return Known(Problem("ERR DISCARD without MULTI"))
         self._queue, self._watched = None, {}
+        self._discarded = False
         return Known(OK)
 
     def _watch(self, args: Args) -> Request:

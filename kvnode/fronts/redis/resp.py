@@ -30,6 +30,8 @@ from kvnode.protocol.redis.databases import MARK
 
 Command = list[bytes]
 """The name of a command, and its arguments."""
+DISCARDED: Command = [b""]
+"""Stands for a command whose bytes were dropped, for want of memory."""
 
 # ---- requests ----------------------------------------------------------------------------------
 
@@ -100,6 +102,19 @@ class Requests:
             self._strict, self._held, self._reader = None, b"", hiredis.Reader()
         return commands
 
+    @property
+    def unfinished_bytes(self) -> int:
+        """The size of the command that is half received."""
+        return len(self._held) if self._strict is None else self._strict.size
+
+    def discard(self) -> None:
+        """Drop the arguments of that command. It ends as `DISCARDED`."""
+        if self._strict is None:
+            self._strict, self._checker = self._checker, None
+        self._held, self._reader = b"", hiredis.Reader()
+        if self._strict is not None:
+            self._strict.discard()
+
     def keys_of_gets(self, data: bytes) -> list[bytes] | None:
         """The keys, if these bytes are up to `TOGETHER_MAX` whole GETs of keys that need no header.
         Otherwise they are still to be fed.
@@ -166,6 +181,20 @@ class Strict:
         self._args: Command = []
         self._bytes = 0
         """How many bytes those have that are there."""
+        self._skipping = 0
+        """The bytes of an argument that are still to be dropped."""
+
+    @property
+    def size(self) -> int:
+        """The bytes that it keeps."""
+        kept = self._missing and self._args is not DISCARDED
+        return len(self._buffer) + (self._bytes if kept else 0)
+
+    def discard(self) -> None:
+        """Keep no argument of the current command."""
+        if self._missing:
+            self._args = DISCARDED
+            self.feed(b"")
 
     @property
     def idle(self) -> bool:
@@ -207,6 +236,8 @@ class Strict:
 
     def _argument(self) -> bool:
         """Takes one argument, if it is there."""
+        if self._skipping:
+            return self._skip()
         start = self._at
         if self._line_end() is not None and self._buffer[start] != ord("$"):
             got = chr(self._buffer[start])
@@ -218,6 +249,9 @@ class Strict:
         if not 0 <= length <= config.BULK_BYTES_MAX:
             self._fail("invalid bulk length" + NO_VALUE * (0 < length <= REDIS_BULK_BYTES_MAX))
             return False
+        if self._args is DISCARDED:
+            self._skipping = length + 2
+            return self._skip()
         end = self._at + length
         if len(self._buffer) < end + 2:
             self._at = start
@@ -229,6 +263,16 @@ class Strict:
         if self._bytes > config.COMMAND_BYTES_MAX:
             self._fail("too big request")
             return False
+        return True
+
+    def _skip(self) -> bool:
+        """Drops what has come of an argument. True if that was all of it."""
+        dropped = min(self._skipping, len(self._buffer) - self._at)
+        self._at += dropped
+        self._skipping -= dropped
+        if self._skipping:
+            return False
+        self._missing -= 1
         return True
 
     def _line_end(self) -> int | None:

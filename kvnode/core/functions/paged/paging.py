@@ -102,7 +102,7 @@ class Paging:
 
     @cached_property
     def _reader(self) -> PageReader:
-        return PageReader(self._job.pages, self._find, self._on_work)
+        return PageReader(self._job.pages, self._find, self._on_work, self._job.memory_max)
 
     def open(self) -> Changes:
         """The contents of the job, as commands are given them."""
@@ -301,6 +301,7 @@ class Paging:
         except Refused as refused:
             result.refusal = refused.problem
         result.paged = True
+        result.memory = self._reader.memory
         result.pages_read = self._reader.count
         result.missing_pages = self._reader.missing
         result.exceeded |= self._reader.exceeded

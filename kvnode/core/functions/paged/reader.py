@@ -48,6 +48,7 @@ class PageReader:
         given: Mapping[bytes, bytes],
         find: FindPage | None = None,
         on_work: OnWork | None = None,
+        memory_max: int = 0,
     ) -> None:
         """`given`: digest -> page. `find` is asked for any other one."""
         self._given = given
@@ -55,6 +56,8 @@ class PageReader:
         self.on_work = on_work
         self._decoded: dict[tuple[bytes, int], list[Any]] = {}
         self._bytes = 0
+        self._memory_max = memory_max
+        self.memory = 0
         self.missing: dict[bytes, bytes] = {}
         """Key -> digest."""
         self.exceeded = False
@@ -69,7 +72,7 @@ class PageReader:
         if key in self.missing:
             return None
         if not height:
-            self._count(child.size)
+            self._count(child)
         page = self._given.get(child.digest)
         if page is None and self._find is not None:
             page = self._find(key, child.digest)
@@ -85,11 +88,15 @@ class PageReader:
             self.on_work(config.PAGE_WORK + len(items))
         return items
 
-    def _count(self, size: int) -> None:
-        if self._bytes + size > config.PAGES_READ_BYTES_MAX:
+    def _count(self, leaf: Child) -> None:
+        self.memory += leaf.size + leaf.count * config.REPLY_ELEMENT_BYTES
+        if (
+            self._bytes + leaf.size > config.PAGES_READ_BYTES_MAX
+            or 0 < self._memory_max < self.memory
+        ):
             self.exceeded = True
             raise Refused(READS_TOO_MUCH)
-        self._bytes += size
+        self._bytes += leaf.size
 
     @property
     def count(self) -> int:

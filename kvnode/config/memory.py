@@ -1,0 +1,34 @@
+"""Limits of the memory for requests (docs/internals/memory.md).
+
+Promises: all sizes but those of connections follow from the setting `request_memory_bytes`. Never: limits
+a single request (`fronts.py`, `collections.py`).
+"""
+
+from __future__ import annotations
+
+REQUEST_MEMORY_BYTES, REQUEST_MEMORY_BYTES_MIN = 512 * 1024 * 1024, 64 * 1024 * 1024
+"""The default of that setting, and its least value."""
+
+SMALL_REQUESTS = 4_096
+"""A request is small if so many of its size fit into the budget. It is not counted, and never waits."""
+
+VALUE_COPIES = 8
+"""The bytes of memory that a byte of a value is taken to need: in rows, messages, the log and replies."""
+
+MEMORY_WAIT_MS = 30_000
+"""How long a read of a protocol port waits for memory. A write waits for `QUEUE_MS_MAX`. Then it is refused."""
+
+RESERVATION_MS_MAX = 120_000
+"""After this time the memory of a request is free again, although its reply was never seen."""
+
+MEASURED_KEYS = 8
+"""Values that are loaded at once to learn their size. Where none can be large, so many stand for all."""
+
+INPUT_FREE_BYTES = 128 * 1024
+"""Unanswered input that a connection may have without a reservation."""
+
+INPUT_RESERVED_BYTES_MIN, INPUT_RESERVED_BYTES_MAX = 1280 * 1024, 16 * 1024 * 1024
+"""The bounds of that reservation, which is as large as recent commands were. Any one value fits."""
+
+INPUT_SILENT_MS = 2_000
+"""While others wait, an unfinished command or transaction is discarded if its client is silent for so long."""

@@ -1,0 +1,70 @@
+"""Gets and puts of large values wait for memory before they begin.
+
+Promises: the requests of one sender for one key keep their order. Never: holds up a put that was forwarded
+or is a step of a transaction: its coordinator has the memory for it.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+
+from msgspec.structs import replace
+
+from kvnode.core.registers.round import refuse
+from kvnode.core.state.demand import has_deadline, stored_bytes, waits_until, written_bytes
+from kvnode.core.state.local import Local
+from kvnode.core.state.memory import RequestId
+from kvnode.protocol.messages import Error, Get, Put
+from kvnode.protocol.requests import NO_MEMORY
+from kvnode.protocol.types import Address, Millis
+
+
+class LargeValues:
+    """The check of one node."""
+
+    def __init__(self, local: Local, begin: Callable[[Address, Get | Put], None]) -> None:
+        """`begin` acts on a request that has waited."""
+        self._local = local
+        self._memory = local.memory
+        self._begin = begin
+        self.waiting: Counter[tuple[Address, bytes]] = Counter()
+        """Sender and key -> how many of its requests wait."""
+
+    def takes(self, sender: Address, request: Get | Put) -> bool:
+        """Reserve memory for a large request. True if it waits for that, or is refused."""
+        local, memory, sent = self._local, self._memory, 0
+        if type(request) is Put:
+            if isinstance(sender, str):
+                return False
+            sent = len(request.value or b"") + written_bytes(request.function, request.args)
+        size = sent + stored_bytes(local, (request.key,))
+        follows = self.waiting and (sender, request.key) in self.waiting
+        if size <= memory.small and not follows:
+            return False
+        holder = RequestId(sender, request.rid)
+        pool = memory.steps if isinstance(sender, str) else memory.values
+        if holder in pool.held or (not follows and pool.take(holder, size)):
+            return False
+        if has_deadline(sender) and not memory.input.take(holder, sent):
+            memory.refusals += 1
+            refuse(local, sender, request, Error.OVERLOADED, NO_MEMORY)
+            return True
+        self.waiting[sender, request.key] += 1
+        deadline = waits_until(local, sender, request.timeout_ms, writes=type(request) is Put)
+        pool.wait(holder, max(1, size), deadline, partial(self._resume, sender, request, local.now))
+        return True
+
+    def _resume(self, sender: Address, request: Get | Put, since: Millis, granted: bool) -> None:
+        local = self._local
+        self.waiting[sender, request.key] -= 1
+        if not self.waiting[sender, request.key]:
+            del self.waiting[sender, request.key]
+        if type(request) is Put and has_deadline(sender):
+            left = int(since + local.settings.lasts(request.timeout_ms) - local.now)
+            granted = granted and left > 0
+            request = replace(request, timeout_ms=left)
+        if granted:
+            return self._begin(sender, request)
+        return refuse(local, sender, request, Error.OVERLOADED, NO_MEMORY)

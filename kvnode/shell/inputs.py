@@ -1,0 +1,104 @@
+"""The memory for what clients of protocol ports have sent, and what is not answered yet.
+
+Promises: a connection that waits for memory holds no more than `INPUT_FREE_BYTES` and one read: the rest
+stays in its socket. Never: drops a command that is complete.
+
+    the connection has                  and there is no room
+    no reservation                      it is not read until its turn has come
+    used it up, with commands running   it is not read until those are answered
+    used it up, for one command         that command or transaction is refused
+    a reservation, and is silent        the same, if others wait
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from kvnode import config
+from kvnode.core.state.deadlines import NO_TIMER
+from kvnode.core.state.memory import MemoryBudget
+from kvnode.protocol.types import Millis
+from kvnode.shell.closing import has_input
+from kvnode.shell.guests import Guest
+
+
+class InputMemory:
+    """The reservations of one node's connections."""
+
+    def __init__(self, memory: MemoryBudget, resume: Callable[[Guest], object]) -> None:
+        """`resume` has a connection served in the next turn."""
+        self._memory = memory
+        self._pool = memory.input
+        self._resume = resume
+        self.waiting: set[Guest] = set()
+        self._usual = 0
+        """About the size of the largest recent command or transaction."""
+
+    def update(self, client: Guest) -> None:
+        """Decide whether a connection with much input may be read further."""
+        connection, pool = client.desk.connection, self._pool
+        if connection.idle:
+            client.input_bytes = connection.unfinished_bytes
+            self._usual = max(self._usual, client.input_bytes + config.INPUT_FREE_BYTES)
+        if client.input_bytes <= config.INPUT_FREE_BYTES:
+            self.release(client)
+        elif client not in pool.held:
+            self._reserve(client)
+        elif client.input_bytes <= pool.held[client]:
+            client.throttled = False
+        elif not connection.idle:
+            plenty = 8 * pool.used < pool.capacity and not pool.waiting
+            client.throttled = not (plenty and pool.take(client, client.input_bytes))
+        elif pool.take(client, client.input_bytes):
+            client.throttled = False
+        else:
+            self._discard(client)
+
+    def _reserve(self, client: Guest) -> None:
+        if client not in self.waiting and not self._pool.take(client, self._size):
+            self.waiting.add(client)
+            self._pool.wait(client, self._size, NO_TIMER, partial(self._on_turn, client))
+        client.throttled = client in self.waiting
+
+    @property
+    def _size(self) -> int:
+        """The first reservation of a connection."""
+        usual = min(self._usual, config.INPUT_RESERVED_BYTES_MAX)
+        return max(usual, config.INPUT_RESERVED_BYTES_MIN)
+
+    def _on_turn(self, client: Guest, granted: bool) -> None:
+        self.waiting.discard(client)
+        if not (granted and client.input_bytes > config.INPUT_FREE_BYTES):
+            self.release(client)
+        elif client in self._pool.held and not self._pool.take(client, self._size):
+            self.waiting.add(client)  # commands have grown while it waited
+            self._pool.wait(client, self._size, NO_TIMER, partial(self._on_turn, client))
+        else:
+            self._resume(client)
+
+    def _discard(self, client: Guest) -> None:
+        self._memory.refusals += 1
+        client.desk.connection.discard_unfinished()
+        client.input_bytes = 0
+        self._pool.release(client)
+        client.throttled = False
+        self._resume(client)
+
+    def release(self, client: Guest) -> None:
+        """A connection is closed, or has little input left."""
+        client.throttled = False
+        if client in self._pool.held:
+            self._usual -= self._usual // 16
+            self._pool.release(client)
+
+    def discard_silent(self, now: Millis) -> None:
+        """Take the memory from clients that do not finish what they have begun."""
+        for client in [holder for holder in self._pool.held if isinstance(holder, Guest)]:
+            silent = now - client.moved_at > config.INPUT_SILENT_MS and client not in self.waiting
+            if (
+                silent
+                and client.desk.connection.idle
+                and not (client.backlog or has_input(client.socket))
+            ):
+                self._discard(client)
