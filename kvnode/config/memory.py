@@ -15,7 +15,7 @@ SMALL_REQUESTS = 4_096
 VALUE_COPIES = 8
 """The bytes of memory that a byte of a value is taken to need: in rows, messages, the log and replies."""
 
-MEMORY_WAIT_MS = 30_000
+MEMORY_WAIT_MS = 60_000
 """How long a read of a protocol port waits for memory. A write waits for `QUEUE_MS_MAX`. Then it is refused."""
 
 RESERVATION_MS_MAX = 120_000

@@ -46,7 +46,7 @@ async def redis_call(node, commands, size):
 
 
 async def table_call(node, operation, **body):
-    reader, writer = await open_port(node.dynamodb_url)
+    reader, writer = await open_port(node.dynamodb_endpoint)
     text = json.dumps(body).encode()
     head = f"POST / HTTP/1.0\r\nX-Amz-Target: DynamoDB_20120810.{operation}\r\n"
     writer.write(f"{head}Content-Length: {len(text)}\r\n\r\n".encode() + text)

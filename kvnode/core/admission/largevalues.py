@@ -10,10 +10,14 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 
-from msgspec.structs import replace
-
 from kvnode.core.registers.round import refuse
-from kvnode.core.state.demand import has_deadline, stored_bytes, waits_until, written_bytes
+from kvnode.core.state.demand import (
+    after_waiting,
+    has_deadline,
+    stored_bytes,
+    waits_until,
+    written_bytes,
+)
 from kvnode.core.state.local import Local
 from kvnode.core.state.memory import RequestId
 from kvnode.protocol.messages import Error, Get, Put
@@ -61,10 +65,7 @@ class LargeValues:
         self.waiting[sender, request.key] -= 1
         if not self.waiting[sender, request.key]:
             del self.waiting[sender, request.key]
-        if type(request) is Put and has_deadline(sender):
-            left = int(since + local.settings.lasts(request.timeout_ms) - local.now)
-            granted = granted and left > 0
-            request = replace(request, timeout_ms=left)
-        if granted:
-            return self._begin(sender, request)
+        resumed = after_waiting(local, sender, request, since, writes=type(request) is Put)
+        if granted and resumed is not None:
+            return self._begin(sender, resumed)
         return refuse(local, sender, request, Error.OVERLOADED, NO_MEMORY)

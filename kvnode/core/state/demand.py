@@ -7,13 +7,18 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import TypeVar
+
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.metering.counts import DOOR_PREFIX
 from kvnode.core.state.local import Local
 from kvnode.core.values.store import Unreadable
+from kvnode.protocol.messages import Get, Put, Transact
 from kvnode.protocol.types import Address, Millis
 
+Request = TypeVar("Request", bound=Get | Put | Transact)
 _OFFSETS_PER_BYTE = {b"SETRANGE": 1, b"SETBIT": 8}
 
 
@@ -66,3 +71,19 @@ def waits_until(local: Local, sender: Address, timeout_ms: int, *, writes: bool)
     if not has_deadline(sender):
         return local.now + (config.QUEUE_MS_MAX if writes else config.MEMORY_WAIT_MS)
     return local.now + local.settings.lasts(timeout_ms) * (0.5 if writes else 0.8)
+
+
+def after_waiting(
+    local: Local, sender: Address, request: Request, since: Millis, *, writes: bool
+) -> Request | None:
+    """A request with the time that it has left; None if nobody waits for it any more.
+
+    Clients that time out and ask again would otherwise keep the node busy with reads for nobody.
+    """
+    left = int(since + local.settings.lasts(request.timeout_ms) - local.now)
+    if has_deadline(sender):
+        if left < 1:
+            return None
+        return replace(request, timeout_ms=left) if writes else request
+    abandoned = not writes and left < 1 and local.memory.has_left(sender, request.rid)
+    return None if abandoned else request

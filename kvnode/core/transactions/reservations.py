@@ -7,15 +7,20 @@ which are parts of admitted requests.
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 
 from msgspec.structs import replace
 
-from kvnode.core.state.demand import expected_bytes, has_deadline, waits_until, written_bytes
+from kvnode.core.state.demand import (
+    after_waiting,
+    expected_bytes,
+    has_deadline,
+    waits_until,
+    written_bytes,
+)
 from kvnode.core.state.local import Local
 from kvnode.core.state.memory import OUT_OF_MEMORY, RequestId
 from kvnode.protocol.transactions import SCRIPT, Transact
-from kvnode.protocol.types import Address, Millis
+from kvnode.protocol.types import Address
 
 
 class Reservations:
@@ -64,16 +69,15 @@ class Reservations:
         local = self._local
         writes = any(step.function not in local.functions.reads for step in request.steps)
         deadline = waits_until(local, client, request.timeout_ms, writes=writes)
-        resume = partial(self._resume, client, request, local.now)
-        self._pool.wait(RequestId(client, request.rid), size, deadline, resume)
+        since = local.now
 
-    def _resume(self, client: Address, request: Transact, since: Millis, granted: bool) -> None:
-        local = self._local
-        if has_deadline(client):
-            left = int(since + local.settings.lasts(request.timeout_ms) - local.now)
-            granted = granted and left > 0
-            request = replace(request, timeout_ms=left)
-        return self._begin(client, request) if granted else self._refuse(client, request)
+        def resume(granted: bool) -> None:
+            resumed = after_waiting(local, client, request, since, writes=writes)
+            if granted and resumed is not None:
+                return self._begin(client, resumed)
+            return self._refuse(client, request)
+
+        self._pool.wait(RequestId(client, request.rid), size, deadline, resume)
 
     def _refuse(self, client: Address, request: Transact) -> None:
         refusal = replace(OUT_OF_MEMORY, rid=request.rid, epoch=self._local.routes.epoch)

@@ -232,7 +232,9 @@ def world_of(case: Case, library: Library, tell: Tell | None = None) -> World:
         case.seed,
         nodes=case.nodes,
         n=case.n,
-        settings=replace(settings, page_bytes=page_bytes),
+        settings=replace(
+            settings, page_bytes=page_bytes, request_memory_bytes=case.request_memory_bytes
+        ),
         tell=tell,
         upgrading=upgrades(case),
     )

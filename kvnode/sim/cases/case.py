@@ -164,6 +164,11 @@ class Case(Struct, frozen=True, kw_only=True):
     """Whether the backups of the mixed workload are those of a schedule."""
     charges: bool = False
     """Whether turns take time (`world/costs.py`)."""
+    script_ms: int = 0
+    """The processor time of each script."""
+    crowd: int = 0
+    """How many further clients come at once (`mixed/crowd.py`)."""
+    request_memory_bytes: int = Settings().request_memory_bytes
 
     @property
     def calm(self) -> bool:

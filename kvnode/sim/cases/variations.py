@@ -65,6 +65,9 @@ WHEN_MIXED = (
     "scheduled backups",
     "expired backups",
     "nodes whose turns took time",
+    "puts on the context of a put",
+    "slow scripts",
+    "waits for memory",
 )
 WITH_FAULTS = ("clean stops", "retried writes", "runs with few write ids")
 """The names under which reports count what has happened."""
@@ -100,12 +103,19 @@ def vary(case: Case, *, faults: bool) -> Case:
 
 
 def _with_sizes(rng: Random, case: Case) -> Case:
-    """A third of the cases has tiny limits, and in a sixth turns take time."""
+    """A third of the cases has tiny limits, in a sixth turns take time, and a sixth has a crowd."""
     match rng.randrange(6):
         case 0 | 1:
             return replace(case, size_limits=draw_limits(rng))
         case 2:
             return replace(case, charges=True)
+        case 3:
+            return replace(
+                case,
+                crowd=rng.randint(100, 300),
+                script_ms=rng.choice((0, 20, 50, 100)),
+                request_memory_bytes=rng.choice((1, 2, 8)) << 20,
+            )
     return case
 
 
@@ -184,5 +194,6 @@ def happened(world: World, case: Case) -> dict[str, int]:
         counts["commits in one round"] += counters["transactions_in_one_round"]
         counts["staged intents confirmed"] += counters["transactions_confirmed"]
         counts["staged intents settled"] += counters["transactions_unfinished"]
+        counts["waits for memory"] += machine.local.memory.waits
         counts["clean stops"] += machine.clean_stops
     return dict(sorted((+counts).items()))

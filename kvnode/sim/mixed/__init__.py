@@ -12,6 +12,7 @@ jobs.py       large collections in tiny pages, through which jobs move
 cache.py      a small cache, from which most values are evicted
 declarations.py  the operator who declares that cache, and resizes it
 sizes.py      requests on both sides of tiny limits
+crowd.py      hundreds of clients, with slow scripts and little memory
 arrivals.py   clients that reach a node in its first turn
 restoring.py  a client that reads through every node during the restore
 watcher.py    a watch on one group of keys

@@ -7,6 +7,7 @@ node's own protocol, whose replies name it. Those go through the client library.
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable
+from functools import partial
 from typing import NamedTuple, Protocol, TypeAlias
 
 from msgspec import Struct
@@ -16,9 +17,10 @@ from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
 from kvnode.core.values.store import ROOMY
 from kvnode.protocol.authors import TO_BE_NAMED
 from kvnode.protocol.backup.restores import BackupEntry
+from kvnode.protocol.context import encode_context
 from kvnode.protocol.limits import NO_ROOM
-from kvnode.protocol.messages import Get, Put
-from kvnode.protocol.redis.databases import client_key, stored_key
+from kvnode.protocol.messages import Condition, Get, Put, Written
+from kvnode.protocol.redis.databases import client_key, context_key, stored_key
 from kvnode.protocol.types import DEFAULT, MODES, STRONG, NodeId
 from kvnode.sim.cases.campaign import upgrades
 from kvnode.sim.cases.case import Case, PlannedOp
@@ -142,7 +144,7 @@ class GroupRecord(Struct):
     """What clients have done to one group, beside the transactions of Redis clients."""
 
     calls: list[Call] = []
-    """The requests without a mode."""
+    """The requests of native clients."""
     conversions: list[ConversionRun] = []
     merges: list[MergedKey] = []
     flushes: list[FlushRun] = []
@@ -170,6 +172,7 @@ class MixedClients:
             Act.MEMCACHED: self._packet if serves_memcached(case) else self._memcached,
             Act.SCRIPT: self._script,
             Act.NATIVE: self._native,
+            Act.CHAIN: self._chain,
             Act.CONVERT: self._convert,
             Act.FLUSH: lambda op, node: self.flush(node, database_of(op.key)),
             Act.FILL: self._fill,
@@ -308,6 +311,23 @@ class MixedClients:
         routed = self._case.routes(op) and not op.client
         call = self.call(NodeId("") if routed else node, request, client)
         call.on_done = self._begin(Feature.NO_MODE, op)
+        self.records[op.key].calls.append(call)
+
+    def _chain(self, op: PlannedOp, node: NodeId, last: Call | None = None) -> None:
+        """Put the next value, if the key still has the one that this client has put last."""
+        if not op.commands or not (last is None or isinstance(last.result, Written)):
+            return
+        (_, key, value), db = op.commands[0], database_of(op.key)
+        put = Put(0, key, value, DEFAULT, STRONG, TIMEOUT_MS, author=TO_BE_NAMED, db=db)
+        if last is not None:
+            self._world.happened["puts on the context of a put"] += 1
+            own = {last.written.actor: last.written.time}
+            context = encode_context(context_key(stored_key(db, key)), own).encode()
+            put = replace(put, condition=Condition.MATCH, context=context)
+        call = self.call(NodeId(""), put, b"c%d" % (op.number % NATIVE_CLIENTS))
+        if last is not None and isinstance(last.ask, Put):
+            call.expects = last.ask.value
+        call.on_done = partial(self._chain, replace(op, commands=op.commands[1:]), node)
         self.records[op.key].calls.append(call)
 
     def _convert(self, op: PlannedOp, node: NodeId) -> None:

@@ -50,6 +50,8 @@ class Act(StrEnum):
     """The commands that one script calls."""
     NATIVE = "native"
     """A GET, SET or DEL without a mode, in the node's own protocol. It begins in `mode`."""
+    CHAIN = "chain"
+    """Native SETs of one key in mode `strong`. Each but the first has the context of the last as its condition."""
     CONVERT = "convert"
     """The key and the side to keep. It is interrupted after `count` requests, unless that is 0. A
     native write may follow, which is sent beside one of its requests."""
@@ -225,7 +227,10 @@ class GroupPlan:
     def _strong_request(self, at_ms: int) -> None:
         """A request that leaves all keys strong."""
         rng, keys = self._rng, self._rng.sample(self._keys, 3)
-        match rng.randrange(6):
+        match rng.randrange(7):
+            case 6:
+                sets = [(b"SET", keys[0], next(self._items)) for _ in range(rng.randint(2, 5))]
+                self.add(at_ms, Act.CHAIN, *sets)
             case 0:
                 self.add(at_ms, Act.SCRIPT, *self._calls(keys[: rng.randint(1, 3)]))
             case 1:

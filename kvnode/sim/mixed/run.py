@@ -45,6 +45,7 @@ from kvnode.sim.judge.transactions import Transaction
 from kvnode.sim.mixed import cache, jobs
 from kvnode.sim.mixed.arrivals import EarlyClients
 from kvnode.sim.mixed.clients import TIMEOUT_MS, MergedKey, MixedClients, TimedBackup, Tools
+from kvnode.sim.mixed.crowd import Crowd
 from kvnode.sim.mixed.features import Feature, Meetings
 from kvnode.sim.mixed.listeners import Listeners
 from kvnode.sim.mixed.plan import (
@@ -90,7 +91,7 @@ class MixedRun:
         self._case = case
         self._tools = tools
         self._world = world_of(case, tools.library, tell)
-        SimLua(self._world, tools.evaluate)
+        self._lua = SimLua(self._world, tools.evaluate)
         self._second = second_act(case.lasts_ms)
         self._groups = sorted({op.key for op in case.ops})
         self._meetings = Meetings(self._world)
@@ -105,6 +106,7 @@ class MixedRun:
         self._table: TableClients | None = None
         self._jobs: jobs.JobClients
         self._cache: cache.CacheClients
+        self._crowd: Crowd
         self._sizes: list[SizeClient] = []
         self._listeners: Listeners | None = None
         self._watchers: list[tuple[Watcher, Callable[[], None]]] = []
@@ -134,6 +136,7 @@ class MixedRun:
         self._watch_group(clients, ops)
         breaker, operators = self._disturb(0, self._second)
         self._sizes = size_clients(world, self._case, clients)
+        self._crowd = Crowd(world, self._case, clients, self._lua)
         visitors = [clients.visit, self._cache.visit]
         arrivals = EarlyClients(world, [*visitors, self._table.visit] if self._table else visitors)
         limits = dict(self._case.size_limits)
@@ -184,6 +187,7 @@ class MixedRun:
                 clients.done
                 and self._jobs.done
                 and self._cache.done
+                and self._crowd.done
                 and all(client.done for client in self._sizes)
                 and (not self._table or self._table.done)
             ),
@@ -318,6 +322,7 @@ class MixedRun:
         else:
             self._violations += self._cache.check_budget()
             self._violations += self._long_turns()
+            self._violations += self._crowd.conclude()
             for client in self._sizes:
                 self._violations += client.conclude(self._outcomes)
             self._violations += self._jobs.conclude(self._backups, self._outcomes)
@@ -325,6 +330,7 @@ class MixedRun:
         last_reads = {group: self._read(clients, group) for group in self._groups}
         world.converge(HEALS_WITHIN_MS)  # the reads have ended locks and expired values
         self._await_unlocked(clients.stored_keys(self._groups))
+        self._await_free_memory()
         strays = self._strays()
         self._outcomes += clients.packets.outcomes
         self._outcomes["strays"] += len(strays)
@@ -436,6 +442,17 @@ class MixedRun:
                 while disk.holds(key) and disk.kept_registers.get(key, b"\0")[0] & LOCKED:
                     assert world.now_ms < patience, f"{key!r} stays locked"
                     world.run(AGAIN_MS)
+
+    def _await_free_memory(self) -> None:
+        """Without clients, no request may keep memory."""
+        world = self._world
+        patience = world.now_ms + config.QUEUE_MS_MAX
+        for name, machine in world.nodes.items():
+            while machine.up and machine.local.memory.used:
+                assert world.now_ms < patience, (
+                    f"{name} keeps memory: {machine.local.memory.unanswered}"
+                )
+                world.run(AGAIN_MS)
 
     def _strays(self) -> frozenset[bytes]:
         """The keys that `kvctl check` names."""

@@ -36,6 +36,7 @@ from kvnode.sim.cases.variations import LEFT
 from kvnode.sim.cases.workloads import keys_of
 from kvnode.sim.judge.check import Violation
 from kvnode.sim.judge.history import Fate
+from kvnode.sim.judge.linear import ANY
 from kvnode.sim.judge.redis import ErrorReply, Words
 from kvnode.sim.judge.transactions import FORGET, Reply, Transaction
 from kvnode.sim.mixed.clients import SCRIPT, ConversionRun, GroupRecord, MergedKey, TimedBackup
@@ -77,7 +78,7 @@ class GroupVerdict:
         self._eventual_from = {key: 0 for key, entry in restored.items() if entry.siblings}
         """Key -> from when on it may have had mode `eventual`."""
         for call in self._record.calls:
-            if isinstance(call.ask, Put) and call.ask.value is not None:
+            if isinstance(call.ask, Put) and call.ask.value is not None and call.ask.follow:
                 self._eventual_from.setdefault(call.ask.key, call.invoked)
         self.history = list(self._strong_history())
 
@@ -136,7 +137,12 @@ class GroupVerdict:
         last = [register for _, register in evidence.last_reads.values()]
         for call in (*record.calls, *converting, *last):
             if strong := self._as_strong(call):
-                yield strong
+                conditional = call.expects is not ANY
+                yield (
+                    replace(strong, watched={call.written_key: call.expects})
+                    if conditional
+                    else strong
+                )
         for flush in record.flushes:
             for key in self._keys:
                 delete = _single("flush", (FORGET, key), UNSURE, flush.began, flush.ended)
@@ -313,7 +319,9 @@ class GroupVerdict:
             ends += [call.invoked] * (value is None or expires)
         calls = [call for call in self._calls(key) if all(_end(call) < end for end in ends)]
         for call in calls:
-            if isinstance(call.result, Failed) and call.result.message == LEFT:
+            if isinstance(call.result, Failed) and (
+                call.result.message == LEFT or call.expects is not ANY
+            ):
                 continue
             before = [c for c in calls if isinstance(c.result, Written) and _end(c) < call.invoked]
             strong = isinstance(call.result, Got | Written) and call.result.register
