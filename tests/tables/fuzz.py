@@ -237,7 +237,7 @@ def mutated_http(rng: Random) -> None:
             connection.respond(200, b"{}")
         assert errand.output[:9] in (b"", b"HTTP/1.1 ")
     connection.release()
-    assert door.kept_bytes == 0
+    assert connection.unfinished_bytes == 0
 
 
 if __name__ == "__main__":

@@ -12,7 +12,6 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from kvnode import config
 from kvnode.auth.guard import Guard, Login
 from kvnode.auth.identities import Identities, Principal, access_secret
 from kvnode.auth.roles import Role
@@ -78,15 +77,14 @@ def test_what_the_head_rules_out_never_reaches_the_node(data, status, cause):
     assert errand.output.startswith(b"HTTP/1.1 %d" % status) and cause in errand.output
 
 
-def test_long_bodies_share_one_limit_and_short_ones_pass(monkeypatch):
-    monkeypatch.setattr(config, "TABLE_BODIES_BYTES_MAX", 100_000)
-    door, long = HttpDoor(b"n1"), HEAD + b"Content-Length: 60000\r\n\r\n" + bytes(60_000)
-    first, second = HttpConnection(1, door), HttpConnection(2, door)
-    told(long[:-1], first)
-    assert b"ThrottlingException" in told(long, second).output
-    assert told(PUT, second).messages
-    first.release()
-    assert told(long, HttpConnection(3, door)).messages
+def test_a_body_without_memory_is_throttled_and_the_next_request_passes():
+    connection = HttpConnection(1, HttpDoor(b"n1"))
+    told(HEAD + b"Content-Length: 60000\r\n\r\n" + bytes(50_000), connection)
+    assert connection.unfinished_bytes == 50_000
+    connection.discard_unfinished()
+    assert b"ThrottlingException" in told(bytes(10_000), connection).output
+    assert connection.unfinished_bytes == 0
+    assert told(PUT, connection).messages
 
 
 def test_any_bytes_get_a_response_or_wait_for_more():

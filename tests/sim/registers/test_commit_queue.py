@@ -304,18 +304,16 @@ def test_a_hot_counter_on_five_nodes_loses_no_request_with_a_node(fault, victim)
     workers.finish()
 
 
-@pytest.mark.parametrize(("options", "queued"), [("", 0), (" EX 9", 0), (" NX", 1), (" XX GET", 1)])
-def test_a_set_that_can_be_repeated_takes_a_receipt_only_on_a_hot_key(options, queued):
+@pytest.mark.parametrize("options", ["", " EX 9", " NX", " XX GET"])
+def test_every_set_of_a_contended_key_takes_a_receipt(options):
     world = started(nodes=5)
     routes = world.node("n1").local.routes
     owners = set(routes.owners[routes.partition(b"k")])
     stranger = min(set(world.names) - owners)
-    world.node(stranger).node._reception._remote.leave_to(owners, b"k")
+    local = world.node(stranger).local
+    local.contention.leave_to(owners, b"k", local.now)
     ask(world, stranger, "SET k 1" + options)
-    assert counted(world, "commands_queued") == queued
-    for _ in range(config.FORWARDED_SETS_MAX):
-        ask(world, stranger, "SET k 1" + options)
-    assert counted(world, "commands_queued") > queued
+    assert counted(world, "commands_queued") == counted(world, "transactions_forwarded") == 1
 
 
 def test_a_command_over_a_limit_fails_no_other_one_of_its_bundle():
