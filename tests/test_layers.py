@@ -43,6 +43,7 @@ FOR_PROTOCOLS = tuple(
         "metering.counts",
         "state.local",
         "state.dispatch",
+        "state.memory",
         "state.outbox",
     ]
 )

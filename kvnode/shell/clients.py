@@ -36,6 +36,11 @@ class ConnectedClients(ClientDirectory):
         guest = self._doors.sender(client, rid) if self._doors is not None else None
         return b"" if guest is None else guest.desk.command(rid)
 
+    def has_left(self, client: Any, rid: int) -> bool:
+        """Whether the client of a protocol port has closed its side before a request was answered."""
+        sender = self._doors.sender(client, rid) if self._doors is not None else None
+        return sender is None or sender.ended
+
     def collect(self) -> None:
         """Add what the connections have counted to their ports."""
         if self._doors is not None:

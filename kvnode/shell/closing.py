@@ -24,15 +24,17 @@ DISCARD_BYTES = 1024 * 1024
 
 def has_hung_up(connection: socket.socket) -> bool:
     """Whether the client has closed its side, even if that is behind bytes that are not read yet."""
-    poller = select.poll()
-    poller.register(connection, HANGUP)
-    return bool(poller.poll(0))
+    return _is_ready(connection, HANGUP)
 
 
 def has_input(connection: socket.socket) -> bool:
     """Whether the client has sent anything that is not read yet."""
+    return _is_ready(connection, select.POLLIN)
+
+
+def _is_ready(connection: socket.socket, events: int) -> bool:
     poller = select.poll()
-    poller.register(connection, select.POLLIN)
+    poller.register(connection, events)
     return bool(poller.poll(0))
 
 

@@ -31,7 +31,7 @@ from kvnode.fronts.common.oversized import Oversized
 from kvnode.fronts.dynamodb.connection import HttpDesk
 from kvnode.fronts.memcached.tally import Tally
 from kvnode.protocol.messages import DoorView, Message
-from kvnode.protocol.types import Address, ClientId, Millis, WallMillis
+from kvnode.protocol.types import ClientId, Millis, WallMillis
 from kvnode.shell.closing import LingeringSockets, has_hung_up
 from kvnode.shell.descriptors import DescriptorLimit
 from kvnode.shell.fanout import ChunkQueue, SharedChunks
@@ -153,11 +153,6 @@ class Doors:
     def count_input(self, memory: MemoryBudget) -> None:
         """Let what clients send count for the node's budget of memory."""
         self._inputs = InputMemory(memory, lambda guest: self._resumed.setdefault(guest))
-        memory.has_left = self._has_left
-
-    def _has_left(self, name: Address, rid: int) -> bool:
-        client = self.sender(name, rid) if isinstance(name, bytes) else None
-        return client is None or client.ended
 
     def open(
         self,

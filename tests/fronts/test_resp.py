@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from kvnode import config
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
-from kvnode.fronts.redis.resp import Command, Requests, Strict, pack
+from kvnode.fronts.redis.resp import DISCARDED, Command, Requests, Strict, pack
 from tests.harness.fronts.redis_server import pack_command
 
 
@@ -196,3 +196,19 @@ def test_a_header_that_does_not_end_is_refused_at_the_limit_of_a_line() -> None:
     requests.feed(b"*\0")
     assert requests.feed(b"x" * 70_000) == []
     assert requests.problem == Problem("ERR Protocol error: too big mbulk count string")
+
+
+@given(st.lists(st.binary() | st.just(b"*1\r\n$4\r\nQUIT\r\n"), min_size=1, max_size=9), st.data())
+def test_no_byte_of_a_discarded_command_is_taken_for_another_one(words, choices) -> None:
+    packed, requests = pack_command(words), Requests()
+    cut, step = choices.draw(st.integers(4, len(packed) - 1)), choices.draw(st.integers(1, 50))
+    assert requests.feed(packed[:cut]) == []
+
+    requests.discard()
+
+    rest = packed[cut:] + pack_command([b"PING"])
+    first, second = [
+        c for at in range(0, len(rest), step) for c in requests.feed(rest[at : at + step])
+    ]
+    assert first is DISCARDED and first == [b""] and second == [b"PING"]
+    assert not requests.unfinished_bytes

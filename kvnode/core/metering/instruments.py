@@ -36,6 +36,10 @@ class ClientDirectory:
         """The client's own name for a request that is not answered yet; empty if it is not known."""
         return b""
 
+    def has_left(self, client: Address, rid: int) -> bool:
+        """Whether the client of a protocol port has closed its side before a request was answered."""
+        return False
+
     def collect(self) -> None:
         """Add what the connections have counted to their ports."""
 

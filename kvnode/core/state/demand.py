@@ -85,5 +85,5 @@ def after_waiting(
         if left < 1:
             return None
         return replace(request, timeout_ms=left) if writes else request
-    abandoned = not writes and left < 1 and local.memory.has_left(sender, request.rid)
+    abandoned = not writes and left < 1 and local.activity.directory.has_left(sender, request.rid)
     return None if abandoned else request

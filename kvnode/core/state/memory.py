@@ -145,8 +145,6 @@ class MemoryBudget:
         self._pools = self.input, self.transactions, self.items, self.values, self.steps
         self.unread = 0
         """The bytes that clients have not taken yet. The shell sets it."""
-        self.has_left: Callable[[Address, int], bool] = lambda sender, rid: False
-        """Whether the client of a request has closed its connection. The shell sets it."""
         self.unanswered: dict[RequestId, Millis] = {}
         """Holder -> when it first got memory. The oldest first."""
         self.waits = self.refusals = 0

@@ -7,6 +7,7 @@ it only decides how many scripts share a batch.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from zlib import crc32
 
 from kvnode import config
 from kvnode.protocol.transactions import SCRIPT, Transact
@@ -18,7 +19,7 @@ class ScriptCosts:
 
     def __init__(self) -> None:
         self._ms: dict[int, Millis] = {}
-        """The hash of a transaction's scripts -> their processor time."""
+        """The checksum of a transaction's scripts -> their processor time."""
 
     def note(self, requests: Sequence[tuple[Address, Transact]], work_us: Sequence[int]) -> None:
         """A batch was evaluated, and its transactions took these times."""
@@ -38,6 +39,6 @@ class ScriptCosts:
 def _scripts_of(request: Transact) -> int:
     total = 0
     for step in request.steps:
-        if step.function == SCRIPT:
-            total += hash(step.args[:1])
+        if step.function == SCRIPT and step.args:
+            total = crc32(step.args[0], total)
     return total

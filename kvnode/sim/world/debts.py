@@ -7,11 +7,13 @@ that were lost on the way, or with a boot.
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Container, Iterable
 from heapq import heappop, heappush
 from typing import cast
 
 from kvnode import config
+from kvnode.core.state.demand import has_deadline
+from kvnode.core.state.memory import MemoryWaiter, RequestId
 from kvnode.core.state.outbox import Turn
 from kvnode.protocol.messages import Failed, Get, Got, Message, Put, Scan, Scanned, Written
 from kvnode.protocol.types import Address
@@ -58,6 +60,16 @@ class Debts:
                     heappush(self._due, (due, cast(bytes, client), rid))
         self._queued = total
         self._turns += 1
+
+    def note_waiting(self, waiters: Iterable[MemoryWaiter], now: Tenths) -> None:
+        """The timeout of a read, and of any command of a port, begins when it has got its memory."""
+        for waiter in waiters:
+            if isinstance(name := waiter.holder, RequestId) and name in self._owed:
+                request = self._owed[name][1]
+                if type(request) is Get or not has_deadline(name.sender):
+                    due = now + tenths(request.timeout_ms) + SLACK
+                    self._owed[name] = due, request
+                    heappush(self._due, (due, cast(bytes, name.sender), name.rid))
 
     def excuse(self, now: Tenths) -> None:
         """The node has stood still. An answer that fell due meanwhile may need some turns."""

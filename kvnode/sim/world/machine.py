@@ -296,6 +296,7 @@ class SimNode:
         self._debts.note_queued(
             self.local.counters.get("commands_queued", 0), self.local.contention.keys
         )
+        self._debts.note_waiting(self.local.memory.values.waiting, self._timeline.now)
         self._debts.pay(turn, self._timeline.now)
 
     # ---- the transport's part --------------------------------------------------------------

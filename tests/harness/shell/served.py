@@ -21,6 +21,7 @@ class ServedNode(ExitStack):
         super().__init__()
         self.hand = Hand(ring_of("n1", n=1))
         self.doors = Doors(Random(1), lambda connection, ask: None)
+        self.doors.count_input(self.hand.node.local.memory)
         self.callback(self.doors.close)
         self.doors.open("redis", "127.0.0.1", 0, RedisConnection)
         (self._door,) = self.doors._doors.values()

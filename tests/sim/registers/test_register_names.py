@@ -6,6 +6,8 @@ from __future__ import annotations
 
 from functools import partial
 
+import pytest
+
 from kvctl.scenarios.sessions import SimSessions
 from kvnode import config
 from kvnode.config import Settings
@@ -15,6 +17,7 @@ from kvnode.protocol.messages import Condition, Error, Hello, Written
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.network import Weather
 from kvnode.sim.world.world import World
+from tests.harness.sim.doors import ask, started
 from tests.harness.sim.registers import get
 
 HURRIED = Settings(
@@ -159,3 +162,31 @@ def test_a_node_with_a_slow_clock_tells_clients_the_date_of_the_cluster() -> Non
     world.run(2_000)
 
     assert abs(world.ask("n1", Hello(1)).date_ms - world.wall_ms) < 100
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [
+        ("MULTI", "INCR a", "INCRBY k 100", "EXEC"),
+        ("MULTI", "INCR z", "INCRBY k 100", "EXEC"),
+        ("MSET a 1 k 101",),
+        ("SET a 101", "RENAME a k"),
+        ("""EVAL "redis.call('incr', 'a') redis.call('incrby', 'k', 100)" 0""",),
+    ],
+)
+def test_a_repeated_put_is_not_given_the_version_of_a_later_transaction(commands) -> None:
+    world = started()
+    ask(world, "n2", "MSET a 0 z 0")
+    name = world.author("ann").name(b"k", world.node("n1").local.wall)
+    put = partial(world.put, "k", mode="strong", client="ann")
+    assert world.wait(put("1", "n1", name=name)).written
+    world.run(100)
+    ask(world, "n2", *commands)
+    assert world.node("n2").local.counters["transactions_in_one_round"]
+    world.run(100)
+
+    again = world.wait(put("1", "n3", name=name, retry=True))
+
+    following = world.wait(put("2", "n3", context=again.context, condition=Condition.MATCH))
+    assert following.failed.error == Error.CONFLICT
+    assert get(world, "n2").values == [b"101"]

@@ -1,0 +1,110 @@
+"""Large requests wait for memory, and small ones pass them. A value of 8 KB is large here."""
+
+import pytest
+
+from kvnode import config
+from kvnode.config import Settings
+from kvnode.protocol.messages import Error
+from tests.harness.sim.doors import Client, ask, started
+
+BUDGET, VALUE = 2 << 20, b"x" * 8_000
+KEYS = " ".join(f"k{number}" for number in range(12))
+LARGE = {
+    "GET k0": VALUE,
+    "MGET k0 k1 k2": [VALUE] * 3,
+    f"MGET {KEYS}": [VALUE] * 12,
+    "LRANGE list 0 -1": [VALUE] * 3,
+    "COPY k0 copy REPLACE": 1,
+    "SETRANGE padded 7999 x": 8_000,
+    """EVAL "return redis.call('lrange', 'list', 0, -1)" 0""": [VALUE] * 3,
+    """EVAL "return string.rep('x', 8000)" 0""": VALUE,
+}
+
+
+def filled(nodes=3):
+    world = started(nodes=nodes, settings=Settings(request_memory_bytes=BUDGET))
+    for line in (*[f"SET {key}" for key in KEYS.split()], *["RPUSH list"] * 3):
+        ask(world, "n1", f"{line} {VALUE.decode()}")
+    world.run(100)
+    return world, world.node("n1").local.memory
+
+
+@pytest.mark.parametrize("nodes", [3, 5])
+def test_a_crowd_at_every_node_is_served_in_turn_and_leaves_no_memory_behind(nodes):
+    world, _ = filled(nodes)
+    sent = [(line, Client(world, node).send(line)) for node in world.names for line in [*LARGE] * 6]
+    world.run_until(lambda: all(replies for _, replies in sent))
+    assert [(line, replies) for line, replies in sent if replies != [LARGE[line]]] == []
+    world.run(200)
+    assert all(
+        each.local.memory.waits and not each.local.memory.used for each in world.nodes.values()
+    )
+
+
+@pytest.mark.parametrize("line", LARGE)
+def test_a_large_request_waits_until_replies_are_read_and_small_ones_pass(line):
+    world, memory = filled()
+    memory.unread = BUDGET
+    replies = Client(world, "n1").send(line)
+    world.run(300)
+    assert ask(world, "n1", "MSET a 1 b 2", "INCR a", "MGET a b") == [b"2", b"2"]
+    assert not replies and memory.used == BUDGET
+    assert world.node("n1").node.report().counters["memory_waiters"] == 1
+
+    memory.unread = 0
+
+    world.run_until(lambda: replies)
+    assert replies == [LARGE[line]]
+
+
+def test_a_transaction_that_waits_holds_no_lock_and_is_refused_without_a_trace():
+    world, memory = filled()
+    memory.unread = BUDGET
+    replies = Client(world, "n1").send("MULTI", "INCR n", "GETDEL k0", "EXEC")
+    world.run(300)
+    assert ask(world, "n2", "INCR n") == 1
+    world.run(config.QUEUE_MS_MAX)
+    assert replies[-1].text.startswith("TRYAGAIN") and "request_memory_bytes" in replies[-1].text
+    assert ask(world, "n2", "MGET n k0") == [b"1", VALUE]
+
+
+def test_a_delete_behind_a_refused_read_is_refused_too(monkeypatch):
+    monkeypatch.setattr(config, "MEMORY_WAIT_MS", 100)
+    world, memory = filled()
+    memory.unread, replies = BUDGET, []
+    commands = [(b"MGET", b"k0", b"small"), (b"DEL", b"small")]
+    ask(world, "n1", "SET small 1")
+    world.node("n1").door.connect().send(commands, replies.append, whole=True)
+    world.run_until(lambda: len(replies) == 2)
+    assert "could not read the key" in replies[1].text
+    assert ask(world, "n2", "GET small") == b"1"
+
+
+def test_a_small_put_does_not_overtake_a_large_one_of_its_client():
+    world, memory = filled()
+    memory.unread, puts = BUDGET, []
+    for value in (VALUE.decode(), "last"):
+        puts.append(world.put("new", value, "n1", mode="strong", client="ann"))
+        world.run(50)
+    memory.unread = 0
+    assert all(world.wait(put).written for put in puts)
+    assert ask(world, "n2", "GET new") == b"last"
+
+
+def test_a_native_put_is_refused_within_its_timeout():
+    world, memory = filled()
+    memory.unread = BUDGET
+    failed = world.wait(world.put("new", VALUE.decode(), "n1")).failed
+    assert failed.error == Error.OVERLOADED and not failed.maybe_applied
+    assert memory.used == BUDGET
+
+
+def test_of_a_client_that_has_left_only_the_writes_are_carried_out():
+    world, memory = filled()
+    memory.unread = BUDGET
+    world.node("n1").local.activity.directory.has_left = lambda *_: True
+    read, write = [Client(world, "n1").send(line) for line in ("MGET k0 k1", "APPEND k0 y")]
+    world.run(3_000)
+    memory.unread = 0
+    world.run_until(lambda: read and write)
+    assert read[0].text.startswith("TRYAGAIN") and write == [8_001]
