@@ -27,9 +27,9 @@ from kvctl.operate.elements import read_window
 from kvctl.operate.parts import PartWriter
 from kvctl.target import Target
 from kvctl.testing import cluster
-from kvnode.core.functions.paged.entries import name_key
 from kvnode.protocol.redis.elements import WindowQuery
 from kvnode.protocol.redis.kinds import COLLECTIONS, LIST, SET, STREAM, ZSET, pack_collection
+from kvnode.protocol.redis.pages import name_key
 
 SIZES = 1_000, 1_000_000
 PAIRS, PART_ELEMENTS, RATIO_MAX, PATIENCE_S = 9, 10_000, 2.0, 30

@@ -45,6 +45,7 @@ ENTRIES = {
     "starts": Entry("bench.starts", "operations", "Start after a kill"),
     "backup": Entry("bench.backup", "operations", "Backups and their effect on clients"),
     "moving": Entry("bench.moving", "operations", "An import from Redis"),
+    "moving-large": Entry("bench.moving_large", "operations", "The import of one large key"),
     "large": Entry("bench.large.moves", "operations", "Restore, refill and join with 2.5 GB per node"),
     "estimates": Entry("bench.large.estimates", "operations", "Estimated and measured duration of moves"),
     "repair": Entry("bench.scale repair", "operations", "Cost of a repair", make="bench-scale FOR=repair"),

@@ -23,10 +23,9 @@ from bench.counted import Counter, DoorClients, Operation, logged, pack, settle
 from bench.counts import HERE, part_in
 from bench.lockstep import LockstepCluster, VirtualClock
 from bench.page import publish, table
-from kvnode.core.functions.paged.entries import name_key
 from kvnode.core.functions.stored import content_of
 from kvnode.core.values.consensus import HEAD_BYTES
-from kvnode.protocol.redis.pages import page_key, unpack_head
+from kvnode.protocol.redis.pages import name_key, page_key, unpack_head
 from kvnode.protocol.types import decode_stored_record
 from kvnode.shell.serve import tune_interpreter
 

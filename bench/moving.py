@@ -18,6 +18,7 @@ from typing import NamedTuple
 import psutil
 import redis
 
+from bench import moving_large
 from bench.large.site import Site
 from bench.page import publish, table
 from bench.results import in_turn, ratios, spread
@@ -96,6 +97,7 @@ def main(count: int = KEYS, rounds: int = ROUNDS) -> None:
         table((*columns, "relative to a tenth of the keys"), rows),
         samples={"keys/s": rates},
     )
+    moving_large.main(10 * count)
 
 
 if __name__ == "__main__":

@@ -16,6 +16,7 @@ from kvctl.client.errors import Invalid, KvError
 from kvctl.client.items import Sibling
 from kvctl.migrate.values import KeyValue, Unreadable
 from kvctl.operate.copying import BATCH_KEYS
+from kvctl.operate.partprogress import report_part
 from kvctl.operate.parts import PartSpool
 from kvnode.protocol.redis.kinds import STREAM
 from kvnode.protocol.redis.rdb.reader import RdbError, RdbRefusal
@@ -64,7 +65,10 @@ class RdbKeys:
     def _keep(self, found: RdbKey) -> None:
         value = found.value
         first = self._parts + 1
+        size = 0
         for part in value.parts():
+            size += len(part)
+            report_part(size, None)
             self.store.execute("INSERT INTO parts VALUES (?)", (part,))
             self._parts += 1
         is_empty = self._parts < first and not value.refusal

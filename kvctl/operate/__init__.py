@@ -16,6 +16,7 @@ load.py         steady writes that are read back and counted, `kvctl load`
 browse.py       a search for keys or items, page by page
 editing.py      a value on its way to an editor and back; `fields.py` for one field
 parts.py        streams and large collections, read and written in parts
+pageorder.py    sorts their elements for writing; `partprogress.py` reports how far one is
 elements.py     their single elements: windows, searches, changes and undo
 copying.py      writes copied values: their modes, siblings, parts and retries
 changes.py      replaces, deletes and renames a key, and undoes a change

@@ -15,6 +15,7 @@ from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Sibling, Written
 from kvctl.client.operations import PASSING
 from kvctl.client.requests import Count, WithSiblings, count_of
+from kvctl.operate.pageorder import TreePart, in_page_order
 from kvctl.operate.parts import PartSpool, PartWriter
 from kvnode import config
 from kvnode.protocol.limits import NO_PAGES_IN_CACHE, PAIR_HINT, PAIR_SETTING, PAIR_TOO_LARGE
@@ -112,7 +113,8 @@ def write_copies(
     by_mode: dict[str | None, dict[bytes, tuple[Sibling, ...]]] = {}
     for key, copy in copies.items():
         if isinstance(copy.content, PartSpool):
-            results[key] = _write_parts(client, key, copy.content.coalesced(), options)
+            parts = in_page_order(copy.content, bulk_loads=client.admin.welcome().bulk_loads)
+            results[key] = _write_parts(client, key, parts, options)
             if _is_refused_by_cache(results[key]) and (whole := _as_one_value(copy.content)):
                 by_mode.setdefault("strong", {})[key] = (whole,)
         elif len(copy.content) > 1 and (refusal := _siblings_refusal(client, key, copy.content)):
@@ -124,7 +126,7 @@ def write_copies(
             too_large = isinstance(result, KvError) and PAIR_TOO_LARGE in result.message
             may_have_pages = mode == "strong" and options.if_match is None
             if too_large and may_have_pages and values[key][0].kind != "string":
-                result = _write_parts(client, key, values[key], options)
+                result = _write_parts(client, key, map(TreePart, values[key]), options)
             results[key] = result
     return results
 
@@ -206,7 +208,7 @@ def add_siblings(
 
 
 def _write_parts(
-    client: Client, key: bytes, parts: Iterable[Sibling], options: CopyOptions
+    client: Client, key: bytes, parts: Iterable[TreePart], options: CopyOptions
 ) -> Written | KvError:
     """Each attempt has a temporary key of its own, so a late part is never appended twice.
 
@@ -218,8 +220,8 @@ def _write_parts(
         return Invalid(text, "leave the mode and w out").about(key)
     writer = PartWriter(client, key)
     try:
-        for part in parts:
-            writer.add(part)
+        for part, tree in parts:
+            writer.add(part, tree)
         if not writer.finish(if_absent=options.if_absent):
             return Conflict(KEY_EXISTS).about(key)
     except KvError as error:

@@ -21,6 +21,7 @@ from kvctl.client.blocking import Client, fetch_in_detail
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item, Sibling
 from kvctl.client.requests import key_bytes, ttl_ms_of
+from kvctl.operate.partprogress import report_part
 from kvnode import config
 from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.messages import Transact, Written
@@ -55,6 +56,8 @@ class PartSpool:
     def __init__(self) -> None:
         self._file = tempfile.SpooledTemporaryFile(PART_BYTES)  # noqa: SIM115 -- see `close`
         self._sizes: list[int] = []
+        self.size = 0
+        """The bytes of all parts."""
 
     def __len__(self) -> int:
         return len(self._sizes)
@@ -66,6 +69,8 @@ class PartSpool:
                 self.add(half)
         elif part.members:
             self._sizes.append(self._file.write(msgspec.msgpack.encode(part)))
+            self.size += len(part.value)
+            report_part(self.size, None)
 
     def __iter__(self) -> Iterator[Sibling]:
         with self._file:
@@ -74,11 +79,15 @@ class PartSpool:
     def replay(self) -> Iterator[Sibling]:
         """The parts from the first one on. The file stays open."""
         self._file.seek(0)
+        done = 0
         for size in self._sizes:
-            yield msgspec.msgpack.decode(self._file.read(size), type=Sibling)
+            part = msgspec.msgpack.decode(self._file.read(size), type=Sibling)
+            yield part
+            done += len(part.value)
+            report_part(done, self.size)
 
     def coalesced(self, size_max: int = PART_BYTES) -> Iterator[Sibling]:
-        """The same elements in fewer parts. Each part of a hash or set may rewrite all its pages."""
+        """The same elements in fewer parts."""
         run: list[Sibling] = []
         size = 0
         for part in self.replay():
@@ -257,15 +266,17 @@ class PartWriter:
         self._expires_at = 0
         self._begun = False
 
-    def add(self, part: Sibling) -> None:
-        """Add the next part. Raises `KvError`; call `discard` then."""
+    def add(self, part: Sibling, tree: bytes = b"") -> None:
+        """Add the next part, to all trees or to one. Raises `KvError`; call `discard` then."""
         key_bytes(self._key)
         if part.size > config.PAIR_BYTES_CEILING and not _halves(part):
             most = config.PAIR_BYTES_CEILING
             raise Invalid(
                 f"an element needs {part.size} bytes, the most is {most} ({PAIR_SETTING})"
             )
-        args = b"%d" % kind_of(part.meta), part.value
+        args: tuple[bytes, ...] = b"%d" % kind_of(part.meta), part.value
+        if tree:
+            args += (tree,)
         steps = [
             KeyStep(self._draft, b"EXISTS"),
             KeyStep(self._draft, b"kv:append", args),
@@ -275,7 +286,7 @@ class PartWriter:
             existed, *_ = _run(self._client, steps)
         except Invalid as error:
             halves = _halves(part) if TOO_MUCH_AT_ONCE in error.message else []
-            if not halves:
+            if tree or not halves:
                 raise
             for half in halves:
                 self.add(half)

@@ -494,6 +494,8 @@ class Welcome(Wire, frozen=True, tag=20):
     """Whether all members know `Put.others`."""
     queues: bool = False
     """Whether it knows `AskQueues`."""
+    bulk_loads: bool = False
+    """Whether all members can build a sorted set one tree at a time."""
 
 
 class Answer(Struct, frozen=True, array_like=True, gc=False):

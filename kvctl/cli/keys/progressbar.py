@@ -8,9 +8,13 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from kvctl.client.errors import KvError
+from kvctl.operate.partprogress import observing_parts
 
 if TYPE_CHECKING:
     from kvctl.client.blocking import Client
+
+LARGE_KEY_BYTES = 500_000
+"""From this size on, a second row shows the progress within a key."""
 
 
 def expected_keys(client: Client) -> int | None:
@@ -39,14 +43,32 @@ def progress_bar(
     from rich.console import Console
 
     columns = (
-        progress.TextColumn(what),
+        progress.TextColumn("{task.description}"),
         progress.BarColumn(),
-        progress.TextColumn(
-            "{task.completed:,.0f}" + ("" if keys is None else f" of {keys:,} keys")
-        ),
+        progress.TextColumn("{task.completed:,.0f}{task.fields[unit]}"),
         progress.TimeElapsedColumn() if keys is None else progress.TimeRemainingColumn(),
     )
     console = Console(stderr=True)
     with progress.Progress(*columns, console=console, transient=True, redirect_stdout=False) as bar:
-        task = bar.add_task(what, total=keys)
-        yield lambda count: bar.advance(task, count)
+        task = bar.add_task(what, total=keys, unit="" if keys is None else f" of {keys:,} keys")
+        reading = bar.add_task("this key", total=None, visible=False, unit=" KB read")
+        passing = bar.add_task("this key", visible=False, unit="")
+        shown: set[progress.TaskID] = set()
+
+        def show_part(done: int, total: int | None) -> None:
+            if (total or done) < LARGE_KEY_BYTES:
+                return
+            row, other = (passing, reading) if total else (reading, passing)
+            if total:
+                bar.update(row, total=total / 1000, unit=f" of {total / 1000:,.0f} KB")
+            bar.update(row, completed=done / 1000, visible=True)
+            bar.update(other, visible=False)
+            shown.add(row)
+
+        def advance(count: int) -> None:
+            bar.advance(task, count)
+            while count and shown:
+                bar.update(shown.pop(), visible=False)
+
+        with observing_parts(show_part):
+            yield advance

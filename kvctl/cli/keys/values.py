@@ -381,6 +381,7 @@ def cp(
     ] = None,
 ) -> None:
     """Copy a value to another key. The copy has the same type, TTL and flags."""
+    from kvctl.cli.keys.progressbar import progress_bar
     from kvctl.operate.copying import CopiedValue, CopyOptions, write_copy
     from kvctl.operate.parts import is_no_single_value, read_parts
 
@@ -394,11 +395,12 @@ def cp(
             raise
         if key == key_bytes(source):  # the copy would undo all writes since it was read
             raise Invalid("FROM and TO are the same key") from None
-        parts = read_parts(client, key_bytes(source), one_moment=True)
-        if parts is None:
-            raise Conflict("the key was replaced while it was read", "copy it again") from None
-        with closing(parts):
-            written = write_copy(client, key, CopiedValue(parts), options)
+        with progress_bar("copied"):
+            parts = read_parts(client, key_bytes(source), one_moment=True)
+            if parts is None:
+                raise Conflict("the key was replaced while it was read", "copy it again") from None
+            with closing(parts):
+                written = write_copy(client, key, CopiedValue(parts), options)
     else:
         values = only_value(ctl, item).siblings
         strong = mode is None and _copy_is_strong(ctl, item, key, has_w=w is not None)

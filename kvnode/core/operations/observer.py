@@ -43,7 +43,7 @@ from kvnode.protocol.messages import (
     Status,
     Welcome,
 )
-from kvnode.protocol.redis.pages import without_heads
+from kvnode.protocol.redis.pages import BULK_LOAD_PROTOCOL, without_heads
 from kvnode.protocol.replication import UNREADABLE
 from kvnode.protocol.requests import HEDGING_PROTOCOL, SIBLING_PUTS_PROTOCOL, Done, ReportDeletion
 from kvnode.protocol.ring import Member, hash_slot
@@ -140,6 +140,7 @@ class Observer:
             history=True,
             sibling_puts=local.protocol >= SIBLING_PUTS_PROTOCOL,
             queues=True,
+            bulk_loads=local.protocol >= BULK_LOAD_PROTOCOL,
         )
         local.outbox.send(client, welcome)
 

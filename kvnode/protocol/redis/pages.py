@@ -46,6 +46,9 @@ GROUPED_ROOTS = 4
 FIRST_PART = b"\0"
 """The first cursor of `kv:part` for a reader that knows consumer groups."""
 ID_BYTES, NUMBER_BYTES, DIGEST_BYTES = 16, 6, 12
+HASH_BYTES = 6
+BULK_LOAD_PROTOCOL, NAME_TREE, SCORE_TREE = 7, b"names", b"scores"
+"""The member protocol from which `kv:append` can fill one tree of a sorted set, and their names."""
 ANCHOR = 0
 RECEIPTS = b"\0\0\0\0receipts"
 """How an id ends that belongs to no collection."""
@@ -97,7 +100,7 @@ class Head(Struct, frozen=True, array_like=True, gc=False, kw_only=True):
     last_id: bytes = b""
     """Of a stream: the highest id that it ever had."""
     serial: Number = 0
-    """Of a hash or set: how many elements were ever added."""
+    """Of a hash or set: how many elements were ever added. Of a sorted set: 0, except in a bulk load."""
     removed: Annotated[int, Meta(ge=0)] = 0
     """Of a stream: how many entries it has had and has no more."""
     max_deleted_id: bytes = b""
@@ -115,6 +118,11 @@ pack_page = msgspec.msgpack.Encoder().encode
 unpack_leaf = msgspec.msgpack.Decoder(list[bytes]).decode
 unpack_branch = msgspec.msgpack.Decoder(list[Child]).decode
 _unpack_head = msgspec.msgpack.Decoder(Head).decode
+
+
+def name_key(name: bytes) -> bytes:
+    """What orders the fields or members in pages: the start of their entries."""
+    return blake2b(name, digest_size=HASH_BYTES).digest() + len(name).to_bytes(3) + name
 
 
 def plain_bytes_max(page_bytes: int) -> int:

@@ -301,8 +301,8 @@ def test_import_cp_and_bench_work_in_a_cache(node: Node) -> None:
 def test_a_part_whose_reply_is_lost_is_in_the_list_once(node: Node, monkeypatch) -> None:
     add, errors = PartWriter.add, [None, Indeterminate("late", maybe_applied=True)]
 
-    def add_and_lose_a_reply(writer: PartWriter, part: Sibling) -> None:
-        add(writer, part)
+    def add_and_lose_a_reply(writer: PartWriter, part: Sibling, tree: bytes) -> None:
+        add(writer, part, tree)
         if errors and (error := errors.pop(0)):
             raise error
 

@@ -9,6 +9,7 @@ writing.py   the head and the pages that a changed collection writes
 paging.py    when a collection gets pages; the steps of a transaction
 whole.py     which collections a client may get as one value
 parts.py     functions that read and write a collection in parts, for export and import
+bulkload.py  builds a sorted set one tree at a time
 elements.py  functions that read some elements and change one, for kvctl and its console
 listplaces.py    finds an element again in a list that moves
 groups.py    the consumer groups of a stream

@@ -26,7 +26,6 @@ from kvnode.core.functions.content import (
 from kvnode.core.functions.paged.entries import (
     Paged,
     by_name,
-    name_key,
     pack_score,
     paged_in,
     scored,
@@ -55,7 +54,7 @@ from kvnode.protocol.redis.kinds import (
     pack_collection,
     unpack_collection,
 )
-from kvnode.protocol.redis.pages import unpack_leaf
+from kvnode.protocol.redis.pages import name_key, unpack_leaf
 from kvnode.protocol.types import HASH
 
 T = TypeVar("T")
@@ -100,7 +99,7 @@ def read_window(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     paged = _collection_in(content)
     if paged is None:
         return Outcome(None)
-    tree = paged.trees[1 if paged.kind == ZSET else 0]
+    tree = paged.score_tree if paged.kind == ZSET else paged.trees[0]
     position = _position(paged.kind, tree, query)
     ranks = _ranks(tree, position, query)
     window = ElementWindow(

@@ -15,22 +15,21 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable
-from hashlib import blake2b
 from typing import Any, cast, final
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from kvnode.core.functions.content import Content
+from kvnode.core.functions.content import Content, Refused, refused_read
 from kvnode.core.functions.integers import INT_MAX
 from kvnode.core.functions.paged.reader import PageReader
 from kvnode.core.functions.paged.tree import Tree
 from kvnode.protocol.redis.kinds import LIST, SET, STREAM, STREAM_ID_BYTES, ZSET
-from kvnode.protocol.redis.pages import GROUPED_ROOTS, Head, least_plain_bytes
+from kvnode.protocol.redis.pages import GROUPED_ROOTS, HASH_BYTES, Head, least_plain_bytes
 from kvnode.protocol.redis.streams import NO_ID
 from kvnode.protocol.types import HASH
 
-HASH_BYTES, NAME_AT, SCORE_BYTES, SERIAL_BYTES = 6, 9, 8, 6
+NAME_AT, SCORE_BYTES, SERIAL_BYTES = 9, 8, 6
 _SIGN, _ALL_BITS = 1 << 63, (1 << 64) - 1
 _DOUBLE = struct.Struct(">d")
 _BY_NAME = Tree(first_bytes=HASH_BYTES, has_ends=False)
@@ -48,6 +47,7 @@ GROUP_TREES = (
     Tree(first_bytes=2 * HANDLE_BYTES + STREAM_ID_BYTES, has_ends=False),
 )
 """Names, pending entries, and those by their consumers."""
+STILL_LOADING = refused_read("ERR this sorted set is the temporary key of an unfinished copy")
 
 
 def empty_trees(kind: int, count: int) -> tuple[Tree, ...]:
@@ -82,6 +82,18 @@ class Paged(Struct, frozen=True, kw_only=True):
     def has_groups(self) -> bool:
         """Whether it is a stream with consumer groups."""
         return len(self.trees) == GROUPED_ROOTS
+
+    @property
+    def is_loading(self) -> bool:
+        """Whether it is a sorted set whose second tree still lacks members (`bulkload.py`)."""
+        return self.kind == ZSET and self.serial != 0
+
+    @property
+    def score_tree(self) -> Tree:
+        """The members of a sorted set by their scores. Raises `Refused`."""
+        if self.is_loading:
+            raise Refused(STILL_LOADING)
+        return self.trees[1]
 
     @property
     def entries_added(self) -> int:
@@ -128,11 +140,6 @@ def opened(kind: int, head: Head, reader: PageReader, pair_bytes_max: int = 0) -
         max_deleted_id=head.max_deleted_id or NO_ID,
         pair_bytes_max=pair_bytes_max,
     )
-
-
-def name_key(name: bytes) -> bytes:
-    """How the entry of a field or member begins, up to its zero."""
-    return blake2b(name, digest_size=HASH_BYTES).digest() + len(name).to_bytes(3) + name
 
 
 def pack_score(score: float) -> bytes:

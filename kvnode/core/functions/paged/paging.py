@@ -343,7 +343,8 @@ class Paging:
 
     def _writes(self, key: bytes, paged: Paged, content: Content) -> Changes:
         job, size = self._job, len(paged)
-        if paged.kind != STREAM and size <= min(job.page_bytes, self.room(key)) // 2:
+        is_small = size <= min(job.page_bytes, self.room(key)) // 2
+        if is_small and paged.kind != STREAM and not paged.is_loading:
             return {key: content._replace(value=plain_value(paged))}
         balancer = Balancer(job.page_bytes, has_ends=paged.trees[0].has_ends)
         trees = each_of(balancer.balanced, zip(paged.trees))

@@ -24,6 +24,7 @@ from kvnode.core.functions.content import (
     table,
 )
 from kvnode.core.functions.integers import integer
+from kvnode.core.functions.paged.bulkload import load_tree
 from kvnode.core.functions.paged.entries import Paged, paged_in
 from kvnode.core.functions.paged.reader import DAMAGED
 from kvnode.core.functions.paged.streamparts import read_stream_part, with_part
@@ -95,7 +96,10 @@ def _plain(paged: Paged, items: Any) -> Any:
 
 
 def append_part(content: Content, args: Sequence[bytes], now: int) -> Outcome:
-    """`kv:append`: takes a kind and a part, and adds its elements."""
+    """`kv:append`: takes a kind and a part, and adds its elements.
+
+    A third argument names the only tree of a sorted set that gets them.
+    """
     kind = integer(args[0])
     if kind not in COLLECTIONS:
         raise Refused(SYNTAX)
@@ -104,6 +108,10 @@ def append_part(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     if problem := kind_problem(kind, args[1]):
         raise Refused(Problem(f"ERR {problem}"))
     items, paged = unpack_collection(kind, args[1]), paged_in(content)
+    if len(args) > 2:
+        if kind != ZSET or (paged is None and content.value is not None):
+            raise Refused(SYNTAX)
+        return Outcome(OK, load_tree(paged or empty(kind), args[2], items).within(content))
     if kind == STREAM:
         return Outcome(OK, with_part(paged or empty(kind), items).within(content))
     if paged is None:
@@ -113,5 +121,5 @@ def append_part(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 
 READ: dict[bytes, Function] = table((b"kv:read", read, 0, 0))
 FUNCTIONS: dict[bytes, Function] = table(
-    (b"kv:part", read_part, 2, 2), (b"kv:append", append_part, 2, 2)
+    (b"kv:part", read_part, 2, 2), (b"kv:append", append_part, 2, 3)
 )

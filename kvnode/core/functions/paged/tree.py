@@ -24,7 +24,7 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions.content import Refused, refused_read
-from kvnode.core.functions.paged.reader import PageReader, PagesMissing
+from kvnode.core.functions.paged.reader import DAMAGED, PageReader, PagesMissing
 from kvnode.protocol.redis.pages import Child
 
 T = TypeVar("T")
@@ -317,7 +317,10 @@ class Tree(Struct, frozen=True, kw_only=True):
         for bound in bounds:
             entry = bound[:-1]
             if entry in removed:
-                del changed[bisect_left(changed, entry)]
+                place = bisect_left(changed, entry)
+                if place == len(changed) or changed[place] != entry:
+                    raise Refused(DAMAGED)  # the trees of a sorted set disagree
+                del changed[place]
             else:
                 insort(changed, entry)
         return changed

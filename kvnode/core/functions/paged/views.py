@@ -13,18 +13,17 @@ from msgspec.structs import replace
 
 from kvnode.core.functions.paged.entries import (
     EMPTY_TREES,
-    HASH_BYTES,
     SERIAL_BYTES,
     Paged,
     by_name,
-    name_key,
     pack_score,
     scored,
     serial_of,
     unpack_score,
 )
 from kvnode.core.functions.paged.tree import Tree, each_of
-from kvnode.protocol.redis.kinds import LIST, SET, ZSET, pack_collection
+from kvnode.protocol.redis.kinds import LIST, SET, ZSET, by_score, pack_collection
+from kvnode.protocol.redis.pages import HASH_BYTES, name_key
 
 
 @final
@@ -131,6 +130,8 @@ class PagedDict:
 
     def whole(self) -> dict[bytes, Any]:
         """All elements, in the order that a small collection has."""
+        if self.paged.is_loading:
+            return by_score(by_name(ZSET, self._names.slice(0, self._count)))
         entries = self.paged.trees[-1].slice(0, self._count)
         kind = self.paged.kind
         return (
@@ -172,7 +173,7 @@ class PagedDict:
         if kind == ZSET:
             old = [score + name for name, score in removed]
             new = [score + name for name, score in added]
-            updates.append((self.paged.trees[1], old, new))
+            updates.append((self.paged.score_tree, old, new))
         sizes = [
             len(name) + (0 if kind == ZSET else len(value) - SERIAL_BYTES) for name, value in added
         ]

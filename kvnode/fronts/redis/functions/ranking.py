@@ -43,7 +43,7 @@ class PagedRanking:
 
     def __init__(self, scores: PagedDict) -> None:
         self._scores = scores
-        self._tree = scores.paged.trees[1]
+        self._tree = scores.paged.score_tree
         self.count = len(scores)
 
     def below_score(self, score: float, *, or_equal: bool) -> int:
