@@ -24,8 +24,8 @@ RESERVATION_MS_MAX = 120_000
 MEASURED_KEYS = 8
 """Values that are loaded at once to learn their size. Where none can be large, so many stand for all."""
 
-INPUT_FREE_BYTES = 128 * 1024
-"""Unanswered input that a connection may have without a reservation."""
+INPUT_FREE_BYTES, INPUT_COUNTED_BYTES = 128 * 1024, 16 * 1024
+"""Unanswered input that a connection may have without a reservation; and after how much it is counted anew."""
 
 INPUT_RESERVED_BYTES_MIN, INPUT_RESERVED_BYTES_MAX = 1280 * 1024, 16 * 1024 * 1024
 """The bounds of that reservation, which is as large as recent commands were. Any one value fits."""

@@ -132,6 +132,10 @@ WEIGHT_ARGUMENTS, WEIGHT_BYTES = 8, 4_096
 LOCKING_BYTES_MAX = 8 * 1024 * 1024
 """About so many bytes of values a transaction locks or releases at once. Each is copied several times."""
 
+UNRELEASED_WINDOWS = 3
+"""A transaction of more such windows is answered only when its keys are free again. Its client's next command
+would not outlast their release."""
+
 QUEUE_MS_MAX = 10_000
 """How long a command of a protocol port may wait in the commit queue. Then it is refused."""
 

@@ -278,7 +278,7 @@ class Doors:
         if self._withheld:
             self._release_withheld(now)
         if self._inputs is not None and self._inputs.waiting:
-            self._inputs.discard_silent(now)
+            self._inputs.reclaim(now)
         if self._resting:
             for fd in [fd for fd, until in self._resting.items() if until <= now]:
                 del self._resting[fd]
@@ -522,7 +522,7 @@ class Doors:
         guest.paused = bool(guest.out) and self._pauses(guest)
         errand = guest.desk.take(wall, paused=guest.paused)
         guest.closes = guest.closes or errand.closes
-        if guest.input_bytes > config.INPUT_FREE_BYTES and self._inputs and not self._stopping:
+        if guest.input_bytes > config.INPUT_COUNTED_BYTES and self._inputs and not self._stopping:
             self._inputs.update(guest)
         if guest.desk.connection.barrier is not None:
             self._tend_barrier(guest)

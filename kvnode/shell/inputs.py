@@ -7,7 +7,7 @@ stays in its socket. Never: drops a command that is complete.
     no reservation                      it is not read until its turn has come
     used it up, with commands running   it is not read until those are answered
     used it up, for one command         that command or transaction is refused
-    a reservation, and is silent        the same, if others wait
+    a reservation, and is silent        it keeps only what it uses. If others still wait, it is refused
 """
 
 from __future__ import annotations
@@ -16,7 +16,6 @@ from collections.abc import Callable
 from functools import partial
 
 from kvnode import config
-from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.memory import MemoryBudget
 from kvnode.protocol.types import Millis
 from kvnode.shell.closing import has_input
@@ -32,6 +31,8 @@ class InputMemory:
         self._pool = memory.input
         self._resume = resume
         self.waiting: set[Guest] = set()
+        self._granted_at: dict[Guest, Millis] = {}
+        """Since when each reservation has kept others waiting."""
         self._usual = 0
         """About the size of the largest recent command or transaction."""
 
@@ -57,9 +58,13 @@ class InputMemory:
 
     def _reserve(self, client: Guest) -> None:
         if client not in self.waiting and not self._pool.take(client, self._size):
-            self.waiting.add(client)
-            self._pool.wait(client, self._size, NO_TIMER, partial(self._on_turn, client))
+            self._wait(client)
         client.throttled = client in self.waiting
+
+    def _wait(self, client: Guest) -> None:
+        self.waiting.add(client)
+        deadline = client.moved_at + config.MEMORY_WAIT_MS
+        self._pool.wait(client, self._size, deadline, partial(self._on_turn, client))
 
     @property
     def _size(self) -> int:
@@ -69,11 +74,13 @@ class InputMemory:
 
     def _on_turn(self, client: Guest, granted: bool) -> None:
         self.waiting.discard(client)
-        if not (granted and client.input_bytes > config.INPUT_FREE_BYTES):
+        if client.input_bytes <= config.INPUT_FREE_BYTES or self._memory.stopping:
             self.release(client)
+        elif not granted:
+            if client.desk.connection.idle:  # else it asks again when its commands are answered
+                self._discard(client)
         elif client in self._pool.held and not self._pool.take(client, self._size):
-            self.waiting.add(client)  # commands have grown while it waited
-            self._pool.wait(client, self._size, NO_TIMER, partial(self._on_turn, client))
+            self._wait(client)  # commands have grown meanwhile
         else:
             self._resume(client)
 
@@ -81,24 +88,31 @@ class InputMemory:
         self._memory.refusals += 1
         client.desk.connection.discard_unfinished()
         client.input_bytes = 0
-        self._pool.release(client)
-        client.throttled = False
+        self.release(client)
         self._resume(client)
 
     def release(self, client: Guest) -> None:
         """A connection is closed, or has little input left."""
         client.throttled = False
         if client in self._pool.held:
+            self._granted_at.pop(client, None)
             self._usual -= self._usual // 16
             self._pool.release(client)
 
-    def discard_silent(self, now: Millis) -> None:
-        """Take the memory from clients that do not finish what they have begun."""
-        for client in [holder for holder in self._pool.held if isinstance(holder, Guest)]:
-            silent = now - client.moved_at > config.INPUT_SILENT_MS and client not in self.waiting
-            if (
-                silent
-                and client.desk.connection.idle
-                and not (client.backlog or has_input(client.socket))
-            ):
+    def reclaim(self, now: Millis) -> None:
+        """Others wait: take memory from clients that are slow to finish what they have begun."""
+        pool, long_ago = self._pool, now - config.INPUT_SILENT_MS
+        clients = [
+            each for each in pool.held if isinstance(each, Guest) and each not in self.waiting
+        ]
+        silent = []
+        for client in clients:
+            if client.moved_at < long_ago and not (client.backlog or has_input(client.socket)):
+                silent.append(client)
+                pool.shrink(client, client.input_bytes)
+            elif self._granted_at.setdefault(client, now) < long_ago:
+                pool.shrink(client, 2 * client.input_bytes + config.INPUT_RESERVED_BYTES_MIN)
+        for client in silent:
+            is_full = sum([each.input_bytes for each in clients]) + self._size > pool.capacity / 2
+            if is_full and pool.waiting and client.desk.connection.idle:
                 self._discard(client)

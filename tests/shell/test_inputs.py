@@ -46,7 +46,7 @@ def test_a_third_large_transaction_is_read_when_the_first_has_ended(node, ending
 
 
 def test_a_silent_client_loses_its_transaction_only_while_others_wait(node):
-    first, _ = open_multi(node), open_multi(node)
+    first, second = open_multi(node, 100), open_multi(node, 100)
     node.now += 2 * config.INPUT_SILENT_MS
     node.turn()
     assert len(node.pool.held) == 2
@@ -56,6 +56,20 @@ def test_a_silent_client_loses_its_transaction_only_while_others_wait(node):
     assert reply(node, first, b"SET later 1\r\n") == b"+QUEUED\r\n"
     assert reply(node, first, b"EXEC\r\n").startswith(b"-TRYAGAIN")
     assert reply(node, first, b"EXISTS k later\r\n") == b":0\r\n"
+    assert reply(node, second, b"EXEC\r\n").startswith(b"*100")
+
+
+def test_silent_clients_that_use_little_of_their_reservations_keep_their_transactions(node):
+    clients = [open_multi(node, 30) for _ in range(4)]
+    assert all(reply(node, client, b"EXEC\r\n").startswith(b"*30") for client in clients)
+
+
+def test_a_blocked_worker_holds_nothing_for_the_commands_that_were_answered(node):
+    worker = node.connect()
+    for _ in range(14):
+        reply(node, worker, SET + b"PING\r\n", b"+PONG\r\n")
+    reply(node, worker, SET + b"BLPOP queue 0\r\n")
+    assert not node.pool.used
 
 
 @pytest.mark.parametrize(

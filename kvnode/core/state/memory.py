@@ -107,6 +107,13 @@ class MemoryPool:
             if self.waiting:
                 self.admit()
 
+    def shrink(self, holder: Hashable, size: int) -> None:
+        """Take back what a holder has beyond this size."""
+        if (spare := self.held[holder] - size) > 0:
+            self.held[holder] = size
+            self.used -= spare
+            self.admit()
+
     def admit(self) -> None:
         """Give memory to the waiters that fit. They go on in the next turn."""
         while self.waiting and self.waiting[0].size <= self._room(self.waiting[0].holder):

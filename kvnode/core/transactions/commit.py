@@ -32,6 +32,7 @@ from kvnode.core.transactions.locking import (
     EXPIRING,
     Attempt,
     IntentWrites,
+    Wanted,
     new_intent,
     new_rank,
     reply_of,
@@ -90,6 +91,7 @@ class BatchCommit:
     """One batch."""
 
     _extra_keys = 0
+    _locking_ms: Millis = 0
     locks = False
     """Whether it has begun to stage or to lock."""
     lacks_memory = False
@@ -121,7 +123,7 @@ class BatchCommit:
     @property
     def _deadline(self) -> Millis:
         """Evaluations have limits of their own, and each page or undeclared key takes time."""
-        extra = self.planner.computed_ms + config.PAGE_MS * self._extra_keys
+        extra = self.planner.computed_ms + self._locking_ms + config.PAGE_MS * self._extra_keys
         return self.began + self.allowed_ms + extra
 
     def run(self) -> Coroutine[None]:
@@ -341,11 +343,16 @@ class BatchCommit:
             else:
                 plan.reads.clear()  # a long reply needs their memory
                 attempt.contents.clear()
-                host.finish(self, result)
+                if attempt.windows <= config.UNRELEASED_WINDOWS:
+                    host.finish(self, result)
             host.finishing.add(intent.id)
             yield from attempt.end()
             host.finishing.discard(intent.id)
             if not again:
+                if attempt.windows > config.UNRELEASED_WINDOWS and not isinstance(
+                    result, BatchPlan
+                ):
+                    host.finish(self, result)
                 return None
         return host.finish(self, HANDED_BACK if self._needs_receipts(plan) else plan.replies)
 
@@ -366,12 +373,14 @@ class BatchCommit:
             attempt.writes.after = plan.after
             missing = attempt.missing(wanted)
             for window in windows(self._local, missing, plan.reads, plan.changes):
-                holds = missing if window is missing else {key: missing[key] for key in window}
-                stop = yield from attempt.hold(holds, self.planner.overwritten)
+                if window is missing:
+                    stop = yield from attempt.hold(missing, self.planner.overwritten)
+                else:
+                    stop = yield from self._hold_window(
+                        attempt, {key: missing[key] for key in window}, plan
+                    )
                 if stop != ():
                     return stop
-                if holds is not missing:
-                    attempt.share_contents(holds, plan.reads)
             handed_back = self._hand_back(attempt.contents, plan)
             if not self.members:
                 return HANDED_BACK
@@ -392,6 +401,21 @@ class BatchCommit:
                 if not self._local.routes.sole_peers:
                     self._host.evaluator.copies.remote.note(plan.reads | plan.changes)
                 return (yield from attempt.commit(wanted.get(attempt.first))) or plan.replies
+
+    def _hold_window(
+        self, attempt: Attempt, holds: Wanted, plan: BatchPlan
+    ) -> Coroutine[Reply | Failed]:
+        """Lock a part of a large transaction. That has time for as long as it makes progress."""
+        began = self._local.now
+        if attempt.windows:
+            self._host.tasks.start(attempt.keep_alive(self._host.tasks))
+        stop = yield from attempt.hold(holds, self.planner.overwritten)
+        attempt.share_contents(holds, plan.reads)
+        if attempt.windows and stop == ():
+            self._locking_ms += self._local.now - began
+            attempt.deadline = self._deadline
+        attempt.windows += 1
+        return stop
 
     def _wanted(self, plan: BatchPlan) -> dict[bytes, Content | None]:
         """The keys that a plan has to hold, with their new contents."""

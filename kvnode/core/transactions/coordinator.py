@@ -25,7 +25,7 @@ from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.together import UNREADABLE
 from kvnode.core.metering.counts import DOOR_PREFIX
 from kvnode.core.state.local import Local
-from kvnode.core.state.memory import OUT_OF_MEMORY
+from kvnode.core.state.memory import OUT_OF_MEMORY, RequestId
 from kvnode.core.state.ports import Publishes
 from kvnode.core.tasks.scheduler import Coroutine, Steps, Tasks
 from kvnode.core.transactions.bundles import Bundles
@@ -282,7 +282,9 @@ class Transactions:
         if refusal := (Error.INVALID, problem) if problem else publisher.refusal():
             return self._answer(client, ask.rid, Failed(0, 0, *refusal))
         publisher.staged[rid] = ask.messages
+        self._reservations.parts[rid] = RequestId(client, ask.rid)
         (answer,) = yield [replace(ask, rid=rid, messages=())]
+        del self._reservations.parts[rid]
         result = reply_of(answer)
         publisher.settle(rid, committed=is_committed(result))
         if isinstance(result, tuple):

@@ -172,6 +172,8 @@ class Attempt:
         self.failed_keys: set[bytes] = set()
         self._committed: bool | None = False
         """None if nobody knows."""
+        self.windows = 0
+        """In how many parts its keys were locked, if they may be too large for one."""
         self.under_way = True
         self._kept_alive = False
 

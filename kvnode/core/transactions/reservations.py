@@ -32,6 +32,8 @@ class Reservations:
         self._memory = local.memory
         self._pool = local.memory.transactions
         self._begin = begin
+        self.parts: dict[int, RequestId] = {}
+        """The id of an own transaction -> the request that has the memory for it."""
 
     def holder(self, client: Address, request: Transact) -> RequestId | None:
         """Under which name a transaction takes memory; None if it takes none."""
@@ -86,5 +88,7 @@ class Reservations:
     def give_back(self, client: Address, request: Transact) -> None:
         """A request enters the commit queue, where it may wait behind a batch that needs its memory."""
         holder = RequestId(client, request.rid)
+        if client == self._local.me:
+            holder = self.parts.get(request.rid, holder)
         self._pool.release(holder)
         self._memory.values.release(holder)

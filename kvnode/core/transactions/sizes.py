@@ -12,7 +12,9 @@ from kvnode import config
 from kvnode.core.functions.content import Content, Problem
 from kvnode.core.functions.replies import over_budget
 from kvnode.core.state.local import Local
+from kvnode.core.values.consensus import HEAD_BYTES, LOCKED
 from kvnode.protocol.transactions import Transact
+from kvnode.protocol.types import decode_stored_record
 
 
 def values_problem(local: Local, request: Transact, keys: Sequence[bytes]) -> Problem | None:
@@ -29,10 +31,17 @@ def values_problem(local: Local, request: Transact, keys: Sequence[bytes]) -> Pr
     step = max(1, 2 * config.GROUP_BYTES_MAX // largest)
     for start in range(0, len(keys), step):
         registers = local.outbox.registers_of(keys[start : start + step])
-        room -= sum(map(len, filter(None, registers)))
+        room -= sum(map(_value_bytes, filter(None, registers)))
         if room < 0:
             return over_budget(limit)
     return None
+
+
+def _value_bytes(register: bytes) -> int:
+    """About the size of a register's value. A locked one has the next value beside it."""
+    if register[0] & LOCKED:
+        return len(decode_stored_record(register[HEAD_BYTES:])[0].value or b"")
+    return len(register)
 
 
 def windows(

@@ -1,7 +1,7 @@
 """Reading several registers without a lock.
 
 Promises: a version never comes back, so keys that show the same version in two readings, one after the
-other, all held it at the moment between the two. Never: writes, or compares readings that are further
+other, all held it at the moment between the two. Never: writes, or compares an absent key in readings further
 apart than the life of a ballot: a key may have come, gone and been reaped in between.
 """
 
@@ -15,11 +15,12 @@ from kvnode import config
 from kvnode.core.functions import GONE, Content, Reply, builtin
 from kvnode.core.functions.content import Problem, Refused, version_of
 from kvnode.core.functions.registry import Functions
-from kvnode.core.functions.replies import Replies
+from kvnode.core.functions.replies import Replies, over_budget
 from kvnode.core.functions.stored import content_of, newest_of
 from kvnode.core.state.local import Local
 from kvnode.core.state.memory import OUT_OF_MEMORY, RequestId
 from kvnode.core.tasks.scheduler import Coroutine, Tasks
+from kvnode.core.transactions.evaluator import failure_of
 from kvnode.core.transactions.moment import moment_of
 from kvnode.core.values.versions import with_register
 from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
@@ -57,7 +58,7 @@ class Snapshots:
         self._tasks = tasks
         self._rids = tasks.rids
         self._has_begun = False
-        self._deadline = deadline
+        self._deadline = self._absent_until = deadline
         self.unlockable: Reply = None
         """After `CHANGING`: the replies by the last reading, if it had a key of mode `eventual`. Such a
         key cannot be locked, and has no moment anyway."""
@@ -65,9 +66,33 @@ class Snapshots:
         """The keys that the last reading has read in mode `eventual`."""
 
     def _read(self, keys: Collection[bytes], *, follow: bool = True) -> Coroutine[Reading | Failed]:
-        """Once a key has been read, those that a busy node refuses are asked for again."""
+        """One reading. That of large values goes in windows, and has time while it makes progress."""
+        local, memory = self._local, self._local.memory
         reading: Reading = {}
         self._eventual.clear()
+        ordered, reserved = list(keys), memory.transactions.held.get(self._holder, 0)
+        step = max(1, len(keys) * memory.steps.capacity // max(reserved, memory.steps.capacity))
+        for start in range(0, len(keys), step):
+            began = local.now
+            if failure := (
+                yield from self._read_into(reading, ordered[start : start + step], follow)
+            ):
+                return failure
+            self.size = sum(map(len, reading.values()))
+            is_large = self._holder is not None and self.size > memory.small
+            if is_large and not memory.transactions.take(self._holder, self.size):
+                return OUT_OF_MEMORY
+            if step < len(keys):
+                self._deadline += local.now - began
+                if self.size > (limit := local.settings.max_transaction_bytes):
+                    return failure_of(over_budget(limit))
+        deadline = self._deadline if all(reading.values()) else self._absent_until
+        return reading if local.now < deadline else CHANGING
+
+    def _read_into(
+        self, reading: Reading, keys: Collection[bytes], follow: bool
+    ) -> Coroutine[Failed | None]:
+        """Once a key has been read, those that a busy node refuses are asked for again."""
         while keys:
             left = max(1, int(self._deadline - self._local.now))
             asks = [Get(self._rids.next(), k, DEFAULT, STRONG, left, follow=follow) for k in keys]
@@ -91,11 +116,7 @@ class Snapshots:
                     return next(iter(refused.values()))
                 yield self._tasks.sleep(config.INBOX_MS)
             keys = refused
-        memory, self.size = self._local.memory, sum(map(len, reading.values()))
-        is_large = self._holder is not None and self.size > memory.small
-        if is_large and not memory.transactions.take(self._holder, self.size):
-            return OUT_OF_MEMORY
-        return reading if self._local.now < self._deadline else CHANGING
+        return None
 
     def _is_unreserved(self) -> bool:
         return self._holder is not None and self._holder not in self._local.memory.transactions.held

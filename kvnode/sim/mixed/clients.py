@@ -315,8 +315,10 @@ class MixedClients:
 
     def _chain(self, op: PlannedOp, node: NodeId, last: Call | None = None) -> None:
         """Put the next value, if the key still has the one that this client has put last."""
-        if not op.commands or not (last is None or isinstance(last.result, Written)):
+        if not op.commands:
             return
+        if last is not None and not isinstance(last.result, Written):
+            last = None
         (_, key, value), db = op.commands[0], database_of(op.key)
         put = Put(0, key, value, DEFAULT, STRONG, TIMEOUT_MS, author=TO_BE_NAMED, db=db)
         if last is not None:

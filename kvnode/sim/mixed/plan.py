@@ -51,7 +51,7 @@ class Act(StrEnum):
     NATIVE = "native"
     """A GET, SET or DEL without a mode, in the node's own protocol. It begins in `mode`."""
     CHAIN = "chain"
-    """Native SETs of one key in mode `strong`. Each but the first has the context of the last as its condition."""
+    """Native SETs of one key in mode `strong`. Each has the context of the last as its condition, if that was made."""
     CONVERT = "convert"
     """The key and the side to keep. It is interrupted after `count` requests, unless that is 0. A
     native write may follow, which is sent beside one of its requests."""
@@ -231,6 +231,9 @@ class GroupPlan:
             case 6:
                 sets = [(b"SET", keys[0], next(self._items)) for _ in range(rng.randint(2, 5))]
                 self.add(at_ms, Act.CHAIN, *sets)
+                for _ in sets:
+                    at_ms += rng.randrange(25)
+                    self.add(at_ms, Act.PACKET, MULTI, *self._calls(keys[:2], plain=False), EXEC)
             case 0:
                 self.add(at_ms, Act.SCRIPT, *self._calls(keys[: rng.randint(1, 3)]))
             case 1:
