@@ -27,8 +27,8 @@ MEASURED_KEYS = 8
 INPUT_FREE_BYTES, INPUT_COUNTED_BYTES = 128 * 1024, 16 * 1024
 """Unanswered input that a connection may have without a reservation; and after how much it is counted anew."""
 
-INPUT_RESERVED_BYTES_MIN, INPUT_RESERVED_BYTES_MAX = 1280 * 1024, 16 * 1024 * 1024
-"""The bounds of that reservation, which is as large as recent commands were. Any one value fits."""
+INPUT_RESERVED_BYTES_MIN = 1280 * 1024
+"""The least reservation, into which any one value fits. It is larger if recent commands were."""
 
 INPUT_SILENT_MS = 2_000
 """While others wait, an unfinished command or transaction is discarded if its client is silent for so long."""

@@ -69,7 +69,7 @@ class InputMemory:
     @property
     def _size(self) -> int:
         """The first reservation of a connection."""
-        usual = min(self._usual, config.INPUT_RESERVED_BYTES_MAX)
+        usual = min(self._usual, self._pool.capacity // 8)
         return max(usual, config.INPUT_RESERVED_BYTES_MIN)
 
     def _on_turn(self, client: Guest, granted: bool) -> None:
@@ -113,6 +113,6 @@ class InputMemory:
             elif self._granted_at.setdefault(client, now) < long_ago:
                 pool.shrink(client, 2 * client.input_bytes + config.INPUT_RESERVED_BYTES_MIN)
         for client in silent:
-            is_full = sum([each.input_bytes for each in clients]) + self._size > pool.capacity / 2
+            is_full = sum([each.input_bytes for each in clients]) > pool.capacity / 2
             if is_full and pool.waiting and client.desk.connection.idle:
                 self._discard(client)

@@ -11,8 +11,9 @@ SET = pack_command([b"SET", b"k", bytes(9_000)])
 
 
 @pytest.fixture
-def node():
+def node(monkeypatch):
     """It has room for the first reservations of two connections."""
+    monkeypatch.setattr(config, "MEMORY_WAIT_MS", config.FOREVER_MS)
     with ServedNode() as node:
         node.pool = node.hand.node.local.memory.input
         node.pool.capacity = 2 * config.INPUT_RESERVED_BYTES_MIN
@@ -32,15 +33,18 @@ def reply(node, client, data, end=b"\r\n"):
 
 
 @pytest.mark.parametrize("ending", [b"EXEC\r\n", b"DISCARD\r\n", b"RESET\r\n", b"QUIT\r\n"])
-def test_a_third_large_transaction_is_read_when_the_first_has_ended(node, ending):
-    first, second, third = [open_multi(node) for _ in range(3)]
+def test_a_third_large_transaction_is_read_when_the_first_has_ended(node, ending, monkeypatch):
+    monkeypatch.setattr(config, "INPUT_SILENT_MS", config.FOREVER_MS)
+    first, second, third = open_multi(node), open_multi(node), open_multi(node, 14)
+    third.send(SET)
+    node.until(lambda: node.pool.waiting)
     third.send(b"EXEC\r\n")
     assert node.ask(b"EXISTS k") == b":0"
     assert len(node.pool.waiting) == 1
 
     reply(node, first, ending)
 
-    assert node.read(third, b"\r\n") == b"*15\r\n" + b"+OK\r\n" * 15
+    assert node.read(third, b"+OK\r\n") == b"+QUEUED\r\n*15\r\n" + b"+OK\r\n" * 15
     second.close()
     node.until(lambda: not node.pool.used)
 

@@ -40,6 +40,8 @@ from kvnode.sim.world.world import World
 
 TIMEOUT_MS = 2_000
 NATIVE_CLIENTS = 4
+REPEAT_MS = 80
+"""Within this time a client repeats a put whose reply it has lost."""
 FULL_MS = 400
 """How long a disk stays full."""
 RIVAL_WITH = (2, 3, 3, 4)
@@ -162,6 +164,7 @@ class MixedClients:
         """Operations that are planned or under way, but for packets that wait for replies."""
         self._fills_begun = self._fills_ended = 0
         """The operations that keep disks full for a while."""
+        self._losses = derive(case.seed, "lost replies")
         self.packets = PacketSender(world)
         self.records = {group: GroupRecord() for group in sorted({op.key for op in case.ops})}
         self._visits = GroupPlan(
@@ -329,8 +332,25 @@ class MixedClients:
         call = self.call(NodeId(""), put, b"c%d" % (op.number % NATIVE_CLIENTS))
         if last is not None and isinstance(last.ask, Put):
             call.expects = last.ask.value
-        call.on_done = partial(self._chain, replace(op, commands=op.commands[1:]), node)
+        call.on_done = partial(self._after_put, replace(op, commands=op.commands[1:]), node)
         self.records[op.key].calls.append(call)
+
+    def _after_put(self, op: PlannedOp, node: NodeId, call: Call) -> None:
+        """Some replies count as lost. The client then repeats its put, and goes on with the second reply."""
+        world, put = self._world, call.ask
+        if not (op.commands and isinstance(call.result, Written) and self._losses.randrange(2)):
+            return self._chain(op, node, call)
+
+        def repeat() -> None:
+            again = replace(put, rid=world.clients.next_number(), retry=True)
+            world.clients.call(b"repeater", node, again).on_done = go_on
+
+        def go_on(second: Call) -> None:
+            self._open -= 1
+            self._chain(op, node, second)
+
+        self._open += 1
+        return world.timeline.after(tenths(self._losses.randrange(REPEAT_MS)), repeat)
 
     def _convert(self, op: PlannedOp, node: NodeId) -> None:
         key, keep = op.commands[0]

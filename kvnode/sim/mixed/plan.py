@@ -51,7 +51,7 @@ class Act(StrEnum):
     NATIVE = "native"
     """A GET, SET or DEL without a mode, in the node's own protocol. It begins in `mode`."""
     CHAIN = "chain"
-    """Native SETs of one key in mode `strong`. Each has the context of the last as its condition, if that was made."""
+    """Strong native SETs of one key. Each has the context of the last as its condition, if that was made."""
     CONVERT = "convert"
     """The key and the side to keep. It is interrupted after `count` requests, unless that is 0. A
     native write may follow, which is sent beside one of its requests."""
