@@ -129,10 +129,10 @@ COMMIT_MS_MIN = 250
 WEIGHT_ARGUMENTS, WEIGHT_BYTES = 8, 4_096
 """So many arguments, and so many of their bytes, count as one more command."""
 
-LOCKING_BYTES_MAX = 8 * 1024 * 1024
+LOCKING_BYTES_MAX = 2 * 1024 * 1024
 """About so many bytes of values a transaction locks or releases at once. Each is copied several times."""
 
-UNRELEASED_WINDOWS = 3
+UNRELEASED_WINDOWS = 12
 """A transaction of more such windows is answered only when its keys are free again. Its client's next command
 would not outlast their release."""
 

@@ -262,7 +262,7 @@ class StagedCommit:
         """False if one is damaged, or if they and the new values are too much for one message."""
         room = config.STAGING_BYTES_MAX
         room -= sum([len(content.value or b"") for content in wanted.values() if content])
-        step = max(1, config.LOCKING_BYTES_MAX // self._local.caches.largest_pair_bytes)
+        step = max(1, 4 * config.LOCKING_BYTES_MAX // self._local.caches.largest_pair_bytes)
         self._registers = []
         for start in range(0, len(self._keys), step):
             found = self._local.outbox.registers_of(self._keys[start : start + step])

@@ -408,6 +408,7 @@ class BatchCommit:
         """Lock a part of a large transaction. That has time for as long as it makes progress."""
         began = self._local.now
         if attempt.windows:
+            attempt.writes.timeout_ms = config.BALLOT_LIFE_MS
             self._host.tasks.start(attempt.keep_alive(self._host.tasks))
         stop = yield from attempt.hold(holds, self.planner.overwritten)
         attempt.share_contents(holds, plan.reads)

@@ -69,6 +69,8 @@ class IntentWrites:
         self._packed = _pack(intent)
         self.after: Time = intent.staged.time if intent.staged else 0
         """The ballots of further writes are to be later than this."""
+        self.timeout_ms = config.FRONT_TIMEOUT_MS
+        """How long each may take. Those of a large transaction wait behind its other writes."""
 
     def put(self, key: bytes, function: bytes, *args: bytes, ms: int = 0) -> Put:
         """One write. ms: how long it may take, if not as long as a command."""
@@ -78,7 +80,7 @@ class IntentWrites:
             value=None,
             w=DEFAULT,
             mode=STRONG,
-            timeout_ms=ms or config.FRONT_TIMEOUT_MS,
+            timeout_ms=ms or self.timeout_ms,
             after=self.after,
             function=function,
             args=(self._packed, *args),

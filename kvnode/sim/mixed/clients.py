@@ -338,7 +338,7 @@ class MixedClients:
     def _after_put(self, op: PlannedOp, node: NodeId, call: Call) -> None:
         """Some replies count as lost. The client then repeats its put, and goes on with the second reply."""
         world, put = self._world, call.ask
-        if not (op.commands and isinstance(call.result, Written) and self._losses.randrange(2)):
+        if not (op.commands and isinstance(call.result, Written) and self._losses.randrange(4)):
             return self._chain(op, node, call)
 
         def repeat() -> None:

@@ -232,8 +232,8 @@ class GroupPlan:
                 sets = [(b"SET", keys[0], next(self._items)) for _ in range(rng.randint(2, 5))]
                 self.add(at_ms, Act.CHAIN, *sets)
                 for _ in sets:
-                    at_ms += rng.randrange(25)
-                    self.add(at_ms, Act.PACKET, MULTI, *self._calls(keys[:2], plain=False), EXEC)
+                    at_ms += rng.randrange(60)
+                    self.add(at_ms, Act.PACKET, MULTI, *self._calls(keys, plain=False), EXEC)
             case 0:
                 self.add(at_ms, Act.SCRIPT, *self._calls(keys[: rng.randint(1, 3)]))
             case 1:
