@@ -61,4 +61,4 @@ def windows(
         if not known or key not in known[0]:
             values += local.outbox.registers_of((key,))
         size += sum(map(len, filter(None, values)))
-    return [*groups.values()]
+    return [*groups.values()] if len(groups) > 1 else [keys]
