@@ -21,6 +21,7 @@ from kvctl.testing import cluster
 from tools.live.redis_server import redis_server
 
 ELEMENTS, SAMPLE_S = 1_000_000, 0.05
+SETTINGS = {"preset": "redis", "memtable_bytes": 1024 * 1024}
 ADDS = {
     "set": "'SADD', 'large', name",
     "hash": "'HSET', 'large', name, n",
@@ -50,7 +51,7 @@ def import_cost(url: str, kind: str, count: int) -> KeyCost:
         source.flushall()
         step = f"local name = redis.sha1hex(n) redis.call({ADDS[kind]})"
         source.eval(f"for n = 1, {count} do {step} end", 0)
-    with cluster(1, settings={"preset": "redis"}) as running:
+    with cluster(1, settings=SETTINGS) as running:
         with redis.Redis.from_url(running.redis_url) as target:
             node = psutil.Process(target.info("server")["process_id"])
         cpu_before = cpu_seconds(node)
@@ -86,7 +87,8 @@ def main(count: int = ELEMENTS) -> None:
         "moving-large",
         f"`kvctl import` copies one key with {count:,} elements of 40 B from a Redis into one new node, and "
         f"compares it. The CPU time is that of kvctl and the node. Each ratio is to a key with {count // 10:,} "
-        "elements, from one run of each size.",
+        "elements, from one run of each size. The memtable has 1 MB, so that both sizes are flushed: with the "
+        "default, the smaller key reaches only the log, which is about half of its writes.",
         table(columns, rows),
     )
 
