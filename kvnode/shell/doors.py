@@ -124,7 +124,7 @@ class Doors:
         self._resting: dict[int, Millis] = {}
         """Descriptor of a listener that is not watched -> until when."""
         self._chunks = SharedChunks()
-        self._buffered = 0
+        self.buffered = 0
         """The bytes in all connections' own buffers when they were counted, once in a turn, plus what
         subscribers have got since."""
         self._dismissed: list[Guest] = []
@@ -318,16 +318,16 @@ class Doors:
     @property
     def kept_bytes(self) -> int:
         """The replies that clients have not taken, and the commands that wait for that."""
-        return self._buffered + self._chunks.size
+        return self.buffered + self._chunks.size
 
     def cut_deaf(self, now: Millis) -> list[str]:
         """Keep what clients leave unread within its limit. Disconnect those that do nothing at all,
         and return who they were.
         """
-        if not (self._unread or self._crowded or self._buffered):
+        if not (self._unread or self._crowded or self.buffered):
             return []
         guests = [self._guests[fd] for fd in self._unread]
-        self._buffered = sum([len(guest.out) + len(guest.backlog) for guest in guests])
+        self.buffered = sum([len(guest.out) + len(guest.backlog) for guest in guests])
         was, self._crowded = self._crowded, self.kept_bytes >= config.PIPELINE_BYTES_MAX
         for guest in guests if was or self._crowded else ():
             if self._crowded and guest.behind and now - guest.moved_at > config.PIPELINE_STALL_MS:
@@ -561,7 +561,7 @@ class Doors:
         limit, closed = config.PIPELINE_BYTES_MAX, 0
         while subscribers and self.kept_bytes > limit * config.SHED_TO_SHARE:
             guest = subscribers.pop()
-            self._buffered -= len(guest.out) + len(guest.backlog)
+            self.buffered -= len(guest.out) + len(guest.backlog)
             self._cut_off(guest)
             closed += 1
         text = f"clients left {limit >> 20} MB unread: disconnected {closed} of the subscribers"
@@ -634,7 +634,7 @@ class Doors:
         else:
             guest.out += output
         self._flush(guest, now)
-        self._buffered += len(guest.out) - before
+        self.buffered += len(guest.out) - before
 
     def _flush(self, guest: Guest, now: Millis) -> None:
         if guest.withheld:

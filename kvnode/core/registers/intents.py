@@ -49,7 +49,7 @@ from kvnode.protocol.transactions import (
     RESOLVE,
     UNLESS_RENEWED,
 )
-from kvnode.protocol.types import Ballot, Intent, Record, Version, WallMillis
+from kvnode.protocol.types import Ballot, Intent, Record, Version, WallMillis, time_to_wall
 
 MISSING = Version(actor=0, time=0, past={}, value=None)
 """What a register holds that was never written: it carries an intent, and is watched as no register is."""
@@ -105,7 +105,7 @@ def intent_effect(
     elif held.committed:
         reply = held.others
     elif ask.function == RENEW:
-        new = replace(old, intent=replace(held, until=wall + config.INTENT_WAIT_MS, renewed=True))
+        new = replace(old, intent=replace(held, until=wall + _renewal_ms(held, wall), renewed=True))
     elif UNLESS_RENEWED in ask.args and _is_renewed(held, wall):
         reply = None
     elif ask.function != COMMIT:
@@ -124,8 +124,15 @@ def intent_effect(
     return new, (pack_reply(reply),)
 
 
+def _renewal_ms(intent: Intent, wall: WallMillis) -> int:
+    """The longer a transaction has worked, the longer its next renewal may take."""
+    half_age = (wall - time_to_wall(intent.began)) // 2
+    return max(config.INTENT_WAIT_MS, min(half_age, config.RENEWAL_MS_MAX))
+
+
 def _is_renewed(intent: Intent, wall: WallMillis) -> bool:
-    return intent.renewed and 0 < intent.until - wall <= config.INTENT_WAIT_MS_MAX
+    longest = _renewal_ms(intent, wall) + config.INTENT_WAIT_MS_MAX - config.INTENT_WAIT_MS
+    return intent.renewed and 0 < intent.until - wall <= longest
 
 
 def _hold(

@@ -123,11 +123,10 @@ class MemoryPool:
 
     def refuse_until(self, time: Millis) -> None:
         """Refuse the waiters whose deadline is not after this time."""
-        for waiter in self.waiting:
-            if waiter.deadline <= time:
-                self._budget.refusals += 1
-                self._budget.outbox.soon(waiter.resume, False)
-        self.waiting = deque([waiter for waiter in self.waiting if waiter.deadline > time])
+        for waiter in [waiter for waiter in self.waiting if waiter.deadline <= time]:
+            self.waiting.remove(waiter)
+            self._budget.refusals += 1
+            self._budget.outbox.soon(waiter.resume, False)
 
 
 class MemoryBudget:
@@ -150,6 +149,7 @@ class MemoryBudget:
         self.steps = MemoryPool(self, limit // 16, copies, replies=False)
         """The gets for requests that this node or another one has admitted."""
         self._pools = self.input, self.transactions, self.items, self.values, self.steps
+        self._queues = [pool.waiting for pool in self._pools]
         self.unread = 0
         """The bytes that clients have not taken yet. The shell sets it."""
         self.unanswered: dict[RequestId, Millis] = {}
@@ -197,7 +197,7 @@ class MemoryBudget:
         """What it adds to the counters of a report."""
         return {
             "request_memory_bytes": self.used,
-            "memory_waiters": sum([len(pool.waiting) for pool in self._pools]),
+            "memory_waiters": sum(map(len, self._queues)),
             "memory_waits": self.waits,
             "memory_refusals": self.refusals,
         }
@@ -205,12 +205,12 @@ class MemoryBudget:
     @property
     def busy(self) -> bool:
         """Whether a request waits."""
-        return any(pool.waiting for pool in self._pools)
+        return any(self._queues)
 
     @property
     def wake_at(self) -> Millis:
         """At once while one does."""
-        return AT_ONCE if self.busy else NO_TIMER
+        return AT_ONCE if any(self._queues) else NO_TIMER
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
