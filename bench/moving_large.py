@@ -42,7 +42,7 @@ class KeyCost(NamedTuple):
 def cpu_seconds(process: psutil.Process) -> float:
     """User and system time so far."""
     times = process.cpu_times()
-    return times.user + times.system
+    return float(times.user + times.system)
 
 
 def import_cost(url: str, kind: str, count: int) -> KeyCost:
@@ -63,9 +63,13 @@ def import_cost(url: str, kind: str, count: int) -> KeyCost:
             while kvctl.status() != psutil.STATUS_ZOMBIE:
                 peak = max(peak, kvctl.memory_info().rss)
                 time.sleep(SAMPLE_S)
-            cpu_s = cpu_seconds(kvctl) + cpu_seconds(node) - cpu_before
+            cpu_s = cpu_seconds(kvctl)
             result = json.load(kvctl.stdout)
         assert result["equal"] == 1, result
+        node.terminate()
+        while node.status() != psutil.STATUS_ZOMBIE:
+            time.sleep(SAMPLE_S)
+        cpu_s += cpu_seconds(node) - cpu_before
         written = node.io_counters().write_chars - written_before
     return KeyCost(cpu_s, written / 1e6, peak / 1e6)
 
@@ -86,7 +90,8 @@ def main(count: int = ELEMENTS) -> None:
     publish(
         "moving-large",
         f"`kvctl import` copies one key with {count:,} elements of 40 B from a Redis into one new node, and "
-        f"compares it. The CPU time is that of kvctl and the node. Each ratio is to a key with {count // 10:,} "
+        f"compares it. The CPU time is that of kvctl and the node, which is measured until it has stopped. "
+        f"Each ratio is to a key with {count // 10:,} "
         "elements, from one run of each size. The memtable has 1 MB, so that both sizes are flushed: with the "
         "default, the smaller key reaches only the log, which is about half of its writes.",
         table(columns, rows),

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 import msgspec
 
 from kvctl.client.errors import KvError
-from kvctl.operate.parts import PartSpool, as_part
+from kvctl.operate.parts import FIRST_STEP_ELEMENTS, PartSpool, as_part, next_step
 from kvnode import config
 from kvnode.core.functions.content import Content
 from kvnode.core.functions.paged.entries import opened
@@ -20,7 +20,7 @@ from kvnode.core.functions.paged.parts import FUNCTIONS
 from kvnode.core.functions.paged.reader import PageReader, PagesMissing
 from kvnode.protocol.backup.restores import BackupEntry, BackupValue
 from kvnode.protocol.redis.databases import PAGES_HEADER
-from kvnode.protocol.redis.kinds import HEAD, HEAD_KINDS
+from kvnode.protocol.redis.kinds import HEAD, HEAD_KINDS, LIST
 from kvnode.protocol.redis.pages import FIRST_PART, digest_of_page, kind_of, unpack_head
 
 _decode = msgspec.msgpack.Decoder(BackupValue).decode
@@ -68,6 +68,9 @@ class LargeCollections:
         kind = kind_of(stored.meta)
         head = unpack_head(kind, stored.value)
         spool, cursor, count = PartSpool(), FIRST_PART, config.ELEMENTS_AT_ONCE_MAX
+        is_list = kind == HEAD | LIST  # whose steps `kv:part` does not keep small
+        if is_list:
+            count = FIRST_STEP_ELEMENTS
         while head is not None and count:
             reader = PageReader({}, self._page)
             content = opened(kind ^ HEAD, head, reader).within(Content(None, stored.expires_at))
@@ -80,6 +83,8 @@ class LargeCollections:
                     spool.add(as_part(part))
                     if not cursor:
                         return spool
+                    if is_list:
+                        count = next_step(count, as_part(part))
                 case _:
                     count = count // 8 if reader.exceeded else 0
         spool.close()

@@ -46,6 +46,7 @@ from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import pack_meta
 
 PART_BYTES, READ_TRIES, STEP_S = 512 * 1024, 5, 60
+FIRST_STEP_ELEMENTS = 128
 DRAFT_MS = 600_000
 """How long the temporary key of an interrupted write stays."""
 
@@ -215,14 +216,23 @@ def first_part(client: Client, key: bytes, count: int) -> Sibling | None:
     return None if reply is None else as_part(reply[2])
 
 
+def next_step(count: int, part: Sibling) -> int:
+    """How many elements fill a part, if so many gave this one."""
+    return min(max(count * PART_BYTES // part.size, 1), config.ELEMENTS_AT_ONCE_MAX)
+
+
 def read_parts(client: Client, key: bytes, *, one_moment: bool = False) -> PartSpool | None:
     """All parts of a collection; None if the key holds no large one any more. Raises `KvError`.
 
     one_moment: read every type as it was at one moment, and not only a list.
+
+    A list is first read in small steps, which need little memory. If it changes meanwhile, the next
+    attempts take the largest steps that a node allows.
     """
-    for _ in range(READ_TRIES):
+    for attempt in range(READ_TRIES):
         spool, cursor, first = PartSpool(), FIRST_PART, None
-        count = config.ELEMENTS_AT_ONCE_MAX
+        small_steps = attempt == 0
+        count = FIRST_STEP_ELEMENTS if small_steps else config.ELEMENTS_AT_ONCE_MAX
         while True:
             step = KeyStep(key, b"kv:part", (cursor, b"%d" % count))
             try:
@@ -237,6 +247,13 @@ def read_parts(client: Client, key: bytes, *, one_moment: bool = False) -> PartS
                 spool.close()
                 return None
             collection, cursor, part = reply[0], reply[1], as_part(reply[2])
+            if small_steps and part.kind == "list":
+                count = next_step(count, part)
+            elif small_steps and cursor:  # a node keeps the steps of other types small by itself
+                small_steps = False
+                count = config.ELEMENTS_AT_ONCE_MAX
+                cursor = FIRST_PART
+                continue
             identity = version if one_moment or kind_of(part.meta) == LIST else collection
             first = first or identity
             if identity != first:

@@ -345,6 +345,15 @@ def test_a_large_hash_is_copied_as_of_one_moment_or_not_at_all(node: Node, monke
         read_parts(kv, b"big", one_moment=True)
 
 
+def test_a_list_at_rest_is_read_in_small_steps(node: Node, monkeypatch) -> None:
+    node.redis("\r\n".join("RPUSH resting" + f" {'x' * 1_000}" * 50 for _ in range(30)))
+    lengths = []
+    monkeypatch.setattr(PartSpool, "add", lambda _, part: lengths.append(len(part.members)))
+    with Client(node.address, 30) as kv:
+        read_parts(kv, b"resting").close()
+    assert sum(lengths) == 1_500 and max(lengths) < 600
+
+
 def test_older_nodes_get_a_put_for_each_sibling(node: Node, monkeypatch) -> None:
     copy = CopiedValue((Sibling(b"a", 0, 0), Sibling(b"b", 0, 0)))
     with Client(node.address, 30) as kv:
