@@ -7,6 +7,7 @@ import redis
 
 from kvnode import config
 from kvnode.core.metering.unsupported import UnsupportedCommands
+from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.fronts.redis.unsupported import reported_name
 from kvnode.protocol.activity import ClientLabel
 from tests.conftest import eventually
@@ -81,3 +82,21 @@ def test_a_forwarded_script_is_reported_with_the_node_of_its_client() -> None:
     commands = UnsupportedCommands(lambda: 10**12, pytest.fail, lambda *_: None)
     commands.note("SORT in a script", "n2")
     assert commands.views()[0].client == "a client of n2"
+
+
+@pytest.mark.parametrize(
+    ("line", "names"),
+    [
+        (b"CONFIG SET save x Notify-Keyspace-Events KEA", ["CONFIG SET notify-keyspace-events"]),
+        (b"SUBSCRIBE news __keyevent@0__:expired", ["SUBSCRIBE to keyspace notifications"]),
+        (b"PSUBSCRIBE __key*__:secret", ["PSUBSCRIBE to keyspace notifications"]),
+        (b"SUBSCRIBE __keys", []),
+        (b"UNSUBSCRIBE __keyevent@0__:expired", []),
+    ],
+)
+def test_an_attempt_to_use_keyspace_notifications_is_reported(line, names) -> None:
+    reported = []
+    connection = RedisConnection(1)
+    connection._errors.on_unsupported = lambda name, _: reported.append(name)
+    connection.receive(line + b"\r\n")
+    assert reported == names

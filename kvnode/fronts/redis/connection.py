@@ -49,7 +49,13 @@ from kvnode.fronts.redis.resp import DISCARDED, NULL_ARRAY, Command, Requests, p
 from kvnode.fronts.redis.scripts.requests import EVALSHA, ScriptCache, pack_only
 from kvnode.fronts.redis.table import ON_KEYS, Handler, code_in
 from kvnode.fronts.redis.transaction import NOT_ON_KEYS, transaction
-from kvnode.fronts.redis.unsupported import ProbeRefusal, is_probe, reported_name
+from kvnode.fronts.redis.unsupported import (
+    ProbeRefusal,
+    feature_in_settings,
+    feature_in_subscription,
+    is_probe,
+    reported_name,
+)
 from kvnode.protocol.notifications import Push, Topic, Unsubscribe
 from kvnode.protocol.redis.databases import MARK, stored_key
 from kvnode.protocol.ring import hash_slot
@@ -575,6 +581,7 @@ class RedisConnection(Connection):
         return answers.settings(args, self._budget_of(self.db))
 
     def _keep_settings(self, args: Args) -> Request:
+        self._report_unsupported(feature_in_settings(args))
         return answers.keep_settings(args, self._budget_of(self.db))
 
     def _mode(self, args: Args) -> Request:
@@ -620,6 +627,7 @@ class RedisConnection(Connection):
         if self._queue is not None:
             self._spoilt = True
             return self._pipeline.add(Known(NOT_IN_MULTI), packer)
+        self._report_unsupported(feature_in_subscription(name, args))
         try:
             request = subscriptions.request(name, args, self.version)
         except Refused as refused:

@@ -40,6 +40,7 @@ slaves slot-stats stats trackinginfo unblock unpause
 """
 _NAMES = frozenset((*TOP, *_MISSING.split(), *_OTHERS.split()))
 _OF_MODULE = re.compile(r"(bf|cf|cl|cms|ft|graph|json|tdigest|topk|ts)\.[a-z_]{1,20}")
+_KEYSPACE_CHANNEL = re.compile(rb"__key(space|event|[*?\[])")
 PROBES = frozenset(("client|capa", "client|maint_notifications", "module|list", "sentinel|masters"))
 """What libraries try as they connect, and do without."""
 UNKNOWN_NAME = "(unknown)"
@@ -70,3 +71,18 @@ def reported_name(command: Sequence[bytes]) -> str:
         is_known = words[1] in _SUBCOMMANDS.split()
         return f"{name.upper()} {words[1].upper() if is_known else UNKNOWN_NAME}"
     return name.upper() if name in _NAMES or _OF_MODULE.fullmatch(name) else UNKNOWN_NAME
+
+
+def feature_in_settings(args: Sequence[bytes]) -> str:
+    """The missing feature that a CONFIG SET turns on; empty if there is none."""
+    for name, value in zip(args[::2], args[1::2], strict=False):
+        if value and name.lower() == b"notify-keyspace-events":
+            return "CONFIG SET notify-keyspace-events"
+    return ""
+
+
+def feature_in_subscription(name: str, channels: Sequence[bytes]) -> str:
+    """The missing feature that a subscription waits for; empty if there is none."""
+    if name in ("subscribe", "psubscribe") and any(map(_KEYSPACE_CHANNEL.match, channels)):
+        return f"{name.upper()} to keyspace notifications"
+    return ""
