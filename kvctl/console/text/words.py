@@ -89,7 +89,7 @@ WORDS: Mapping[str, Mapping[str, str]] = {
         "fault": "the shaded time, with a bar under the plot.",
     },
     "keys": {
-        "TYPE": "string, or a Redis hash, list, set or sorted set (zset), or a DynamoDB item.",
+        "TYPE": "string, or a Redis hash, list, set, sorted set (zset) or stream, or a DynamoDB item.",
         "SIZE": "the bytes of the value, without the key.",
         "TTL": "the time until the key expires.",
         "pattern": "* is any text, ? one byte, and [a-c] one of these. A pattern that begins with "
@@ -137,7 +137,7 @@ WORDS: Mapping[str, Mapping[str, str]] = {
         "WRITES/S": "the same for commands that can change the key.",
         "SHARE": "of all reads and writes in the cluster.",
         "TOOK": "from when the node took the request until it sent the reply.",
-        "COMMAND": "every read of one key is shown as GET.",
+        "COMMAND": "the command or operation that the client sent.",
         "WAITED FOR": "the likely cause: a disk, the node's queue, a script, other replicas, or "
         "another request that held the key.",
         "CLIENT": "all connections with the same host, name and user.",
