@@ -20,8 +20,8 @@ from textual.events import MouseScrollDown, MouseScrollUp
 from kvctl.client.blocking import Client
 from kvctl.client.errors import KvError
 from kvctl.console.board import Board
-from kvctl.console.text.elements import COLUMNS, GO_TO, element_rows
-from kvctl.console.widgets.table import Column, KeyTable
+from kvctl.console.text.elements import ELEMENT_FIELDS, GO_TO, element_rows
+from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import clean, cut_middle
 from kvctl.operate.elements import (
     ElementSearch,
@@ -32,6 +32,7 @@ from kvctl.operate.elements import (
     texts_of,
     window_or_excerpt,
 )
+from kvctl.render.fields import Column
 from kvnode import config
 from kvnode.protocol.redis.elements import ElementWindow, WindowQuery
 from kvnode.protocol.redis.kinds import SET, STREAM
@@ -81,7 +82,7 @@ class ElementTable(KeyTable):
             self._collection = key
             self.kind = kind
             self.following = kind == STREAM
-            self.set_columns(COLUMNS[kind])
+            self.set_columns(ELEMENT_FIELDS[kind].columns)
             self.set_empty("reading …")
         self._read_again()
 

@@ -14,6 +14,7 @@ merkle.py     one exchange, as two hash trees side by side
 shape.py      staged changes, plans, their progress, the ring
 activity.py   hot keys, slow requests and clients
 queues.py     lists and streams in use
+fields.py     the columns of a table, each declared once for the console and the command line
 sparklines.py values as a row of bars
 damage.py     scrubs and bit rot
 faults.py     faults of all kinds

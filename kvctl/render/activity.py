@@ -3,23 +3,57 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
-from kvctl.facts.activity import BusyClient, ClusterActivity, HotKey, KeyName, SlowEntry
+from kvctl.facts.activity import HOT_SHARE, BusyClient, ClusterActivity, HotKey, KeyName, SlowEntry
 from kvctl.facts.health import size
 from kvctl.operate.activity import SizeRow, SizeSurvey
 from kvctl.output import Json, Object, Table, View, cells, key_fields, show, utc
+from kvctl.render.fields import Cell, Subject, TableField, TableFields, toned
 from kvctl.render.keys import cut
 from kvnode.config import ACTIVITY_WINDOW_S
 from kvnode.protocol.activity import ClientLabel
 
-KEY_TITLES = ("KEY", "IN", "READS/S", "WRITES/S", "SHARE", "PART", "OWNERS")
-SLOW_TITLES = ("AT", "TOOK", "COMMAND", "KEY", "WAITED FOR", "NODE", "CLIENT")
-CLIENT_TITLES = ("CLIENT", "PROTOCOL", "USER", "OPS/S", "CONNS", "NODES")
-LARGEST_TITLES = ("KEY", "IN", "TYPE", "SIZE")
-PREFIX_TITLES = ("PREFIX", "IN", "KEYS", "SIZE", "SHARE")
-NUMBERS = {"READS/S", "WRITES/S", "SHARE", "PART", "TOOK", "OPS/S", "CONNS", "SIZE", "KEYS"}
 NEEDS_ADMIN = "slow requests and clients need the role admin"
 CELL_MAX = 40
+BAR_CELLS = 12
+
+
+class RankedKey(NamedTuple):
+    """A hot key, compared with the others."""
+
+    hot: HotKey
+    top_share: float
+    heats_partition: bool
+
+    def marked(self, text: str, tone: str = "plain") -> Cell:
+        """The text as a warning if this key makes its partition hot."""
+        return text, "warn" if self.heats_partition else tone
+
+
+class RankedSize(NamedTuple):
+    """A large key or prefix, compared with the others."""
+
+    row: SizeRow
+    top_size: int
+    share: float
+
+
+def ranked_keys(found: ClusterActivity, most: int) -> list[RankedKey]:
+    """The hottest keys."""
+    return [
+        RankedKey(
+            hot,
+            found.keys[0].share,
+            hot.share >= HOT_SHARE and hot.partition in found.hot_partitions,
+        )
+        for hot in found.keys[:most]
+    ]
+
+
+def ranked_sizes(rows: Sequence[SizeRow], total: int) -> list[RankedSize]:
+    """Compare keys or prefixes with the first, which is the largest, and with the total size."""
+    return [RankedSize(row, rows[0].size, row.size / (total or 1)) for row in rows]
 
 
 def _rate(per_s: float) -> str:
@@ -34,43 +68,85 @@ def _client(label: ClientLabel) -> str:
     return f"{show(label.name)}@" * bool(label.name) + show(label.host or "-")
 
 
-def key_cells(hot: HotKey) -> tuple[str, ...]:
-    """The cells below `KEY_TITLES`."""
-    rates = _rate(hot.reads_per_s), _rate(hot.writes_per_s), f"{hot.share:.1%}"
-    owners = show(",".join(hot.owners))
-    return show(hot.name.key), _place(hot.name), *rates, str(hot.partition), owners
+def _bar(part: float, most: float) -> str:
+    return "━" * max(1, round(BAR_CELLS * part / (most or 1)))
 
 
-def slow_cells(entry: SlowEntry) -> tuple[str, ...]:
-    """The cells below `SLOW_TITLES`."""
-    request = entry.request
-    return (
-        (utc(request.ended_ms) or "").partition("T")[2][: len("00:00:00")],
-        f"{request.took_ms:,.0f}ms",
-        show(request.command) + " (failed)" * request.failed,
-        show(entry.name.key) or "-",
-        show(entry.waited_for),
-        show(entry.node),
-        f"{show(request.client.protocol)} {_client(request.client)}",
-    )
+def _time(wall_ms: int) -> Cell:
+    return (utc(wall_ms) or "").partition("T")[2][: len("00:00:00")], "dim"
 
 
-def client_cells(client: BusyClient) -> tuple[str, ...]:
-    """The cells below `CLIENT_TITLES`."""
-    label = client.label
-    figures = _rate(client.per_s), str(client.connections), show(",".join(client.nodes))
-    return _client(label), show(label.protocol), show(label.user), *figures
+def _command(entry: SlowEntry) -> Cell:
+    command = show(entry.request.command)
+    return (f"{command} (failed)", "bad") if entry.request.failed else command
 
 
-def largest_cells(row: SizeRow) -> tuple[str, ...]:
-    """The cells below `LARGEST_TITLES`."""
-    return show(row.name.key), _place(row.name), row.kind, size(row.size)
+def _sender(entry: SlowEntry) -> str:
+    return f"{show(entry.request.client.protocol)} {_client(entry.request.client)}"
 
 
-def prefix_cells(row: SizeRow, total: int) -> tuple[str, ...]:
-    """The cells below `PREFIX_TITLES`."""
-    name = show(row.name.key) or ("(all items)" if row.name.table else "(other keys)")
-    return name, _place(row.name), f"{row.keys:,}", size(row.size), f"{row.size / (total or 1):.1%}"
+def _prefix(name: KeyName) -> str:
+    return show(name.key) or ("(all items)" if name.table else "(other keys)")
+
+
+KEY_FIELDS = TableFields[RankedKey](
+    TableField("KEY", lambda k: k.marked(show(k.hot.name.key)), most=28, is_name=True),
+    TableField("IN", lambda k: (_place(k.hot.name), "dim"), most=28, rank=1),
+    TableField("READS/S", lambda k: k.hot.reads_per_s, _rate, right=True),
+    TableField("WRITES/S", lambda k: k.hot.writes_per_s, _rate, right=True),
+    TableField(
+        "SHARE", lambda k: k.marked(f"{k.hot.share:.1%}"), order=lambda k: k.hot.share, right=True
+    ),
+    TableField(
+        "",
+        lambda k: k.marked(_bar(k.hot.share, k.top_share), "one"),
+        order=lambda k: k.hot.share,
+        rank=2,
+    ),
+    TableField("PART", lambda k: k.hot.partition, str, right=True, rank=4),
+    TableField("OWNERS", lambda k: show(",".join(k.hot.owners)), most=28, flex=True, rank=5),
+)
+SLOW_FIELDS = TableFields[SlowEntry](
+    TableField("AT", lambda e: e.request.ended_ms, _time, rank=1),
+    TableField("TOOK", lambda e: e.request.took_ms, toned("{:,.0f}ms".format, "warn"), right=True),
+    TableField("COMMAND", _command, most=28),
+    TableField("KEY", lambda e: show(e.name.key) or None, most=28, is_name=True),
+    TableField("WAITED FOR", lambda e: (show(e.waited_for), "accent"), most=28),
+    TableField("NODE", lambda e: show(e.node), most=28, rank=3),
+    TableField("CLIENT", _sender, most=28, flex=True, rank=4),
+)
+CLIENT_FIELDS = TableFields[BusyClient](
+    TableField("CLIENT", lambda c: _client(c.label), most=28),
+    TableField("PROTOCOL", lambda c: show(c.label.protocol)),
+    TableField("USER", lambda c: show(c.label.user), most=28, rare=True),
+    TableField("OPS/S", lambda c: c.per_s, _rate, right=True),
+    TableField("CONNS", lambda c: c.connections, str, right=True),
+    TableField("NODES", lambda c: show(",".join(c.nodes)), most=28, flex=True, rank=3),
+)
+_PLACE = TableField[RankedSize]("IN", lambda s: (_place(s.row.name), "dim"), most=28, rank=1)
+_SIZE = TableField[RankedSize]("SIZE", lambda s: s.row.size, size, right=True)
+_SIZE_BAR = TableField[RankedSize](
+    "",
+    lambda s: (_bar(s.row.size, s.top_size), "one"),
+    order=lambda s: s.row.size,
+    flex=True,
+    rank=2,
+)
+LARGEST_FIELDS = TableFields[RankedSize](
+    TableField("KEY", lambda s: show(s.row.name.key), most=28, is_name=True),
+    _PLACE,
+    TableField("TYPE", lambda s: s.row.kind),
+    _SIZE,
+    _SIZE_BAR,
+)
+PREFIX_FIELDS = TableFields[RankedSize](
+    TableField("PREFIX", lambda s: _prefix(s.row.name), most=28, is_name=True),
+    _PLACE,
+    TableField("KEYS", lambda s: s.row.keys, "{:,}".format, right=True),
+    _SIZE,
+    TableField("SHARE", lambda s: s.share, "{:.1%}".format, right=True),
+    _SIZE_BAR,
+)
 
 
 def headline(found: ClusterActivity) -> str:
@@ -155,16 +231,18 @@ def _flat(section: str, entry: Object) -> tuple[str, ...]:
     )
 
 
-def _aligned(title: str, titles: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+def _aligned(title: str, fields: TableFields[Subject], rows: Sequence[Subject]) -> str:
     if not rows:
         return f"{title}: none"
     lines = [""] * (len(rows) + 1)
-    for column in zip(titles, *rows, strict=True):
-        texts = [cut(text, CELL_MAX) for text in column]
+    for column, *below in zip(fields.columns, *map(fields.texts, rows), strict=True):
+        if not column.title:
+            continue  # only the console draws bars
+        texts = [cut(text, CELL_MAX) for text in (column.title, *below)]
         width = max(map(cells, texts))
         for at, text in enumerate(texts if any(texts[1:]) else ()):
             gap = " " * (width - cells(text))
-            lines[at] += "  " + (gap + text if column[0] in NUMBERS else text + gap)
+            lines[at] += "  " + (gap + text if column.right else text + gap)
     return "\n".join([title, *map(str.rstrip, lines)])
 
 
@@ -173,11 +251,11 @@ def activity_view(found: ClusterActivity, sizes: SizeSurvey | None, most: int) -
     sections = _sections(found, most)
     parts = [
         headline(found),
-        _aligned("Hot keys", KEY_TITLES, [*map(key_cells, found.keys[:most])]),
+        _aligned("Hot keys", KEY_FIELDS, ranked_keys(found, most)),
     ]
     if not found.restricted:
-        parts.append(_aligned("Slow requests", SLOW_TITLES, [*map(slow_cells, found.slow[:most])]))
-        parts.append(_aligned("Clients", CLIENT_TITLES, [*map(client_cells, found.clients[:most])]))
+        parts.append(_aligned("Slow requests", SLOW_FIELDS, found.slow[:most]))
+        parts.append(_aligned("Clients", CLIENT_FIELDS, found.clients[:most]))
     if sizes is not None:
         sections["largest_keys"] = [
             _name_json(row.name) | {"type": row.kind, "size_bytes": row.size}
@@ -187,9 +265,10 @@ def activity_view(found: ClusterActivity, sizes: SizeSurvey | None, most: int) -
             _name_json(row.name) | {"keys": row.keys, "size_bytes": row.size}
             for row in sizes.prefixes
         ]
-        prefixes = [prefix_cells(row, sizes.size) for row in sizes.prefixes]
-        parts.append(_aligned("Largest keys", LARGEST_TITLES, [*map(largest_cells, sizes.largest)]))
-        parts.append(_aligned("Largest prefixes", PREFIX_TITLES, prefixes))
+        largest = ranked_sizes(sizes.largest, sizes.size)
+        prefixes = ranked_sizes(sizes.prefixes, sizes.size)
+        parts.append(_aligned("Largest keys", LARGEST_FIELDS, largest))
+        parts.append(_aligned("Largest prefixes", PREFIX_FIELDS, prefixes))
     data: dict[str, Json] = {
         "window_s": ACTIVITY_WINDOW_S,
         "ops_per_s": round(found.per_s, 1),

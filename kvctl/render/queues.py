@@ -3,22 +3,22 @@
 from __future__ import annotations
 
 from kvctl.facts.health import span
-from kvctl.facts.queues import DRAINING, ClusterQueues, GroupFacts, Outlook, QueueFacts
+from kvctl.facts.queues import (
+    DRAINING,
+    GROWING,
+    STEADY,
+    ClusterQueues,
+    GroupFacts,
+    Outlook,
+    QueueFacts,
+)
 from kvctl.output import Object, Table, View, key_fields, show, tally, text_or_base64, utc
+from kvctl.render.fields import Cell, Form, TableField, TableFields
 from kvctl.render.sparklines import spark
 from kvnode.protocol.redis.databases import split_key
 from kvnode.protocol.redis.kinds import LIST, STREAM, kind_name
 
-TITLES = (
-    "QUEUE", "DB", "TYPE", "LENGTH", "HISTORY", "IN/S", "OUT/S", "WAITING", "LAG", "PENDING",
-    "EMPTY IN",
-)  # fmt: skip
-GROUP_TITLES = ("GROUP", "CONSUMERS", "WAITING", "LAG", "PENDING", "READ/S", "EMPTY IN")
-NUMBERS = frozenset(
-    ("DB", "LENGTH", "IN/S", "OUT/S", "WAITING", "LAG", "PENDING", "CONSUMERS", "READ/S")
-)
-SHED = ("TYPE", "DB", "PENDING", "HISTORY", "LAG", "WAITING")
-"""The columns that a narrow terminal does without, the first one first."""
+TREND_TONES: dict[str | None, str] = {GROWING: "warn", DRAINING: "good", STEADY: "plain"}
 NONE_IN_USE = "no list or stream is in use"
 HISTORY_CELLS, HISTORY_LEVELS = 12, 6
 """Higher bars would touch those of the row above."""
@@ -34,31 +34,67 @@ def _empty_in(outlook: Outlook) -> str:
     return outlook.trend or "-"
 
 
-def queue_cells(queue: QueueFacts) -> tuple[str, ...]:
-    """The cells below `TITLES`."""
-    db, name = split_key(queue.key)
-    slowest = queue.slowest_group
-    return (
-        show(name),
-        str(db),
-        kind_name(queue.kind),
-        str(queue.length),
-        spark([point.length for point in queue.history], HISTORY_CELLS, HISTORY_LEVELS),
-        _rate(queue.in_per_s),
-        _rate(queue.out_per_s),
-        str(queue.waiting),
-        str(max(group.backlog.lag for group in queue.groups)) if slowest else "",
-        str(sum(group.backlog.pending for group in queue.groups)) if slowest else "",
-        _empty_in(queue.outlook),
+def _in_trend(text: str, outlook: Outlook) -> Cell:
+    return text, TREND_TONES.get(outlook.trend, "dim")
+
+
+def _outlook_cell(outlook: Outlook) -> Cell:
+    return _in_trend(_empty_in(outlook), outlook)
+
+
+def _history(queue: QueueFacts) -> Cell:
+    lengths = [point.length for point in queue.history]
+    return _in_trend(spark(lengths, HISTORY_CELLS, HISTORY_LEVELS), queue.outlook)
+
+
+def _lag(queue: QueueFacts) -> int | None:
+    return max(group.backlog.lag for group in queue.groups) if queue.slowest_group else None
+
+
+def _pending(queue: QueueFacts) -> int | None:
+    return sum(group.backlog.pending for group in queue.groups) if queue.slowest_group else None
+
+
+def _grouped(number: int) -> str:
+    return f"{number:,}"
+
+
+def _grouped_rate(per_s: float) -> str:
+    return _rate(per_s) if per_s < 10 else _grouped(round(per_s))
+
+
+def _queue_fields(count: Form, rate: Form) -> TableFields[QueueFacts]:
+    return TableFields[QueueFacts](
+        TableField("QUEUE", lambda q: show(split_key(q.key)[1]), is_name=True),
+        TableField(
+            "DB", lambda q: split_key(q.key)[0], lambda db: (str(db), "dim"), right=True, rank=5
+        ),
+        TableField("TYPE", lambda q: (kind_name(q.kind), "dim"), rank=6),
+        TableField("LENGTH", lambda q: q.length, count, right=True),
+        TableField("HISTORY", _history, rank=3),
+        TableField("IN/S", lambda q: q.in_per_s, rate, right=True),
+        TableField("OUT/S", lambda q: q.out_per_s, rate, right=True),
+        TableField("WAITING", lambda q: q.waiting, count, right=True, rank=1),
+        TableField("LAG", _lag, count, right=True, rank=2, rare=True),
+        TableField("PENDING", _pending, count, right=True, rank=4, rare=True),
+        TableField(
+            "EMPTY IN", lambda q: q.outlook, _outlook_cell, order=lambda q: q.outlook.empty_in_s
+        ),
     )
 
 
-def group_cells(group: GroupFacts) -> tuple[str, ...]:
-    """The cells below `GROUP_TITLES`."""
-    backlog = group.backlog
-    counts = backlog.consumers, group.waiting, backlog.lag, backlog.pending
-    rate = "" if group.read_per_s is None else _rate(group.read_per_s)
-    return show(backlog.name), *map(str, counts), rate, _empty_in(group.outlook)
+QUEUE_FIELDS = _queue_fields(_grouped, _grouped_rate)
+GROUP_FIELDS = TableFields[GroupFacts](
+    TableField("GROUP", lambda g: show(g.backlog.name), is_name=True),
+    TableField("CONSUMERS", lambda g: g.backlog.consumers, _grouped, right=True),
+    TableField("WAITING", lambda g: g.waiting, _grouped, right=True, rank=1),
+    TableField("LAG", lambda g: g.backlog.lag, _grouped, right=True, rank=2),
+    TableField("PENDING", lambda g: g.backlog.pending, _grouped, right=True, rank=4),
+    TableField("READ/S", lambda g: g.read_per_s, _grouped_rate, right=True),
+    TableField(
+        "EMPTY IN", lambda g: g.outlook, _outlook_cell, order=lambda g: g.outlook.empty_in_s
+    ),
+)
 
 
 def laggards(found: ClusterQueues) -> list[str]:
@@ -139,14 +175,16 @@ def _queue_json(queue: QueueFacts) -> Object:
 
 
 def _group_line(queue: QueueFacts, group: GroupFacts) -> str:
-    name, _, waiting, lag, pending, rate, empty_in = group_cells(group)
-    consumers = tally(group.backlog.consumers, "consumer")
+    backlog = group.backlog
+    empty_in = _empty_in(group.outlook)
+    consumers = tally(backlog.consumers, "consumer")
     if group.outlook.trend == DRAINING:
         empty_in = f"empty in {empty_in}"
-    reads = f", reads {rate}/s" if rate else ""
+    reads = "" if group.read_per_s is None else f", reads {_rate(group.read_per_s)}/s"
     return (
-        f"group {name} of {show(split_key(queue.key)[1])}: backlog {group.backlog.unfinished} "
-        f"({empty_in}), lag {lag}, {pending} pending{reads}, {consumers}, {waiting} waiting"
+        f"group {show(backlog.name)} of {show(split_key(queue.key)[1])}: "
+        f"backlog {backlog.unfinished} ({empty_in}), lag {backlog.lag}, "
+        f"{backlog.pending} pending{reads}, {consumers}, {group.waiting} waiting"
     )
 
 
@@ -161,9 +199,17 @@ def queues_view(found: ClusterQueues) -> View:
         "partial": found.partial,
         "missing_nodes": list(found.missing),
     }
-    rows = tuple(map(queue_cells, found.queues))
+    fields = _queue_fields(str, _rate)  # programs read these numbers
+    rows = tuple(map(fields.texts, found.queues))
     notes = *groups, *laggards(found), *caveats(found)
-    table = Table(TITLES, rows, NUMBERS, shed=SHED, below=("", *notes) if notes else ())
+    by_rank = sorted(fields.columns, key=lambda column: -column.rank)
+    table = Table(
+        tuple(column.title for column in fields.columns),
+        rows,
+        frozenset(column.title for column in fields.columns if column.right),
+        shed=tuple(column.title for column in by_rank if column.rank),
+        below=("", *notes) if notes else (),
+    )
     return View(
         "queues", data, table, lines, text=None if rows else "\n".join((NONE_IN_USE, *notes))
     )

@@ -7,7 +7,7 @@ or table that it belongs to. Never: scans unless the user opens the page of the 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import ClassVar
 
 from textual import work
@@ -28,16 +28,15 @@ from kvctl.console.screens.key import KeyPage
 from kvctl.console.screens.keys import STEP_S
 from kvctl.console.text.figures import size
 from kvctl.console.widgets.pane import Text
-from kvctl.console.widgets.table import Column, KeyTable, Row
+from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import Cell
-from kvctl.facts.activity import HOT_SHARE, ClusterActivity, KeyName
+from kvctl.facts.activity import ClusterActivity, KeyName
 from kvctl.operate.activity import ActivityReader, SizeSurvey
 from kvctl.output import tally
 from kvctl.render import activity as render
+from kvctl.render.fields import Row
 
-EVERY_S, ROWS, BAR_CELLS = 1.0, 100, 12
-RANKS = {"OWNERS": 5, "PART": 4, "NODES": 3, "NODE": 3, "": 2, "IN": 1}
-"""The columns that a narrow terminal does without, the highest first."""
+EVERY_S, ROWS = 1.0, 100
 LARGEST = Key(
     id="largest",
     keys="b",
@@ -46,25 +45,6 @@ LARGEST = Key(
     about="scan all data for the largest keys and prefixes",
     show=True,
 )
-
-
-def _columns(titles: Sequence[str], **ranks: int) -> list[Column]:
-    return [
-        Column(
-            title=title,
-            right=title in render.NUMBERS,
-            most=28,
-            flex=title == titles[-1] and title not in render.NUMBERS,
-            rank=(RANKS | ranks).get(title, 0),
-            rare=title == "USER",
-            is_name=title in ("KEY", "PREFIX"),
-        )
-        for title in titles
-    ]
-
-
-def _bar(part: float, most: float, tone: str) -> Cell:
-    return "━" * max(1, round(BAR_CELLS * part / (most or 1))), tone
 
 
 class RankingPage(Page):
@@ -102,13 +82,10 @@ class ActivityScreen(PollingPage[ClusterActivity], RankingPage):
 
     def body(self) -> Iterable[Widget]:
         """A summary, and three tables."""
-        titles = render.KEY_TITLES
         yield Text(id="summary")
-        yield KeyTable(_columns((*titles[:5], "", *titles[5:])), id="hot", opens="key", empty="")
-        yield KeyTable(
-            _columns(render.SLOW_TITLES, CLIENT=4, AT=1), id="slow", opens="key", empty=""
-        )
-        yield KeyTable(_columns(render.CLIENT_TITLES), id="clients", empty="")
+        yield KeyTable(render.KEY_FIELDS.columns, id="hot", opens="key", empty="")
+        yield KeyTable(render.SLOW_FIELDS.columns, id="slow", opens="key", empty="")
+        yield KeyTable(render.CLIENT_FIELDS.columns, id="clients", empty="")
 
     def on_mount(self) -> None:
         """Set the titles."""
@@ -132,53 +109,23 @@ class ActivityScreen(PollingPage[ClusterActivity], RankingPage):
         self.names = {}
         hot.show([*self._hot_rows(found)])
         slow.show([*self._slow_rows(found)])
-        clients.show([*_client_rows(found)])
+        clients.show([render.CLIENT_FIELDS.row(repr(c.label), c) for c in found.clients[:ROWS]])
 
     def _hot_rows(self, found: ClusterActivity) -> Iterable[Row]:
-        for hot in found.keys[:ROWS]:
-            name, place, reads, writes, share, partition, owners = render.key_cells(hot)
-            heated = hot.share >= HOT_SHARE and hot.partition in found.hot_partitions
-            tone = "warn" if heated else "plain"
-            bar = _bar(hot.share, found.keys[0].share, "warn" if heated else "one")
-            figures = hot.reads_per_s, hot.writes_per_s, hot.share, hot.share, hot.partition
-            self.names[repr(hot.name)] = hot.name
-            yield Row(
-                repr(hot.name),
-                (
-                    (name, tone),
-                    (place, "dim"),
-                    reads,
-                    writes,
-                    (share, tone),
-                    bar,
-                    partition,
-                    owners,
-                ),
-                (name, place, *figures, owners),
-            )
+        for ranked in render.ranked_keys(found, ROWS):
+            key = repr(ranked.hot.name)
+            self.names[key] = ranked.hot.name
+            yield render.KEY_FIELDS.row(key, ranked)
 
     def _slow_rows(self, found: ClusterActivity) -> Iterable[Row]:
         for entry in found.slow[:ROWS]:
-            request = entry.request
-            at, took, command, name, cause, node, client = cells = render.slow_cells(entry)
-            self.names[key := f"{node} {request.number}"] = entry.name
-            outcome = command, "bad" if request.failed else "plain"
-            yield Row(
-                key,
-                ((at, "dim"), (took, "warn"), outcome, name, (cause, "accent"), node, client),
-                (request.ended_ms, request.took_ms, *cells[2:]),
-            )
+            key = f"{entry.node} {entry.request.number}"
+            self.names[key] = entry.name
+            yield render.SLOW_FIELDS.row(key, entry)
 
     def subject(self) -> Action:
         """Return the command that prints this screen."""
         return Action(("activity", "-o", "table"))
-
-
-def _client_rows(found: ClusterActivity) -> Iterable[Row]:
-    for client in found.clients[:ROWS]:
-        cells = render.client_cells(client)
-        order = (*cells[:3], client.per_s, client.connections, cells[5])
-        yield Row(repr(client.label), cells, order)
 
 
 class LargestPage(RankingPage):
@@ -195,8 +142,8 @@ class LargestPage(RankingPage):
         """The progress, and two tables."""
         yield Text(id="summary")
         with Container(id="sizes"):
-            yield KeyTable(_columns((*render.LARGEST_TITLES, "")), id="largest", opens="key")
-            yield KeyTable(_columns((*render.PREFIX_TITLES, "")), id="prefixes", opens="keys")
+            yield KeyTable(render.LARGEST_FIELDS.columns, id="largest", opens="key")
+            yield KeyTable(render.PREFIX_FIELDS.columns, id="prefixes", opens="keys")
 
     def on_mount(self) -> None:
         """Set the titles, and begin the scan."""
@@ -236,24 +183,14 @@ class LargestPage(RankingPage):
         if survey is None:
             return
         self.names = {}
-        for table, found in zip(
-            self.query(KeyTable), (survey.largest, survey.prefixes), strict=True
+        for selector, fields, found in (
+            ("#largest", render.LARGEST_FIELDS, survey.largest),
+            ("#prefixes", render.PREFIX_FIELDS, survey.prefixes),
         ):
-            rows = []
-            for row in found:
-                if table.id == "prefixes":
-                    cells, order = render.prefix_cells(row, survey.size), (row.keys, row.size)
-                else:
-                    cells, order = render.largest_cells(row), (row.kind,)  # type: ignore[assignment]
-                self.names[repr(row.name)] = row.name
-                shown = (
-                    cells[0],
-                    (cells[1], "dim"),
-                    *cells[2:],
-                    _bar(row.size, found[0].size, "one"),
-                )
-                rows.append(Row(repr(row.name), shown, (*cells[:2], *order, row.size, row.size)))
-            table.show(rows)
+            self.names |= {repr(row.name): row.name for row in found}
+            sizes = render.ranked_sizes(found, survey.size)
+            rows = [fields.row(repr(ranked.row.name), ranked) for ranked in sizes]
+            self.query_one(selector, KeyTable).show(rows)
 
     def subject(self) -> Action:
         """Return the command that prints this page."""

@@ -6,6 +6,7 @@ Never: connects to any of them.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from textual.widget import Widget
 
@@ -13,10 +14,25 @@ from kvctl.client.errors import KvError
 from kvctl.console.board import Board
 from kvctl.console.model.view import ClusterView
 from kvctl.console.page import Page
-from kvctl.console.widgets.table import Column, KeyTable, Row
+from kvctl.console.widgets.table import KeyTable
+from kvctl.console.widgets.tones import Cell
+from kvctl.render.fields import TableField, TableFields
 from kvctl.target import named_target, target_names
 
-COLUMNS = (Column("NAME", is_name=True), Column("KIND"), Column("ADDRESS", flex=True))
+
+class ListedContext(NamedTuple):
+    """A cluster with its address, or with the reason why it has none."""
+
+    name: str
+    kind: str
+    address: Cell
+
+
+FIELDS = TableFields[ListedContext](
+    TableField("NAME", lambda context: context.name, is_name=True),
+    TableField("KIND", lambda context: context.kind),
+    TableField("ADDRESS", lambda context: context.address, flex=True),
+)
 
 
 class ContextsPage(Page):
@@ -26,12 +42,12 @@ class ContextsPage(Page):
 
     def __init__(self, board: Board) -> None:
         """Raises `Invalid` if the contexts cannot be read."""
-        self._rows = [_row(name) for name in target_names()]
+        self._rows = [FIELDS.row(name, _listed(name)) for name in target_names()]
         super().__init__(board)
 
     def body(self) -> Iterable[Widget]:
         """One table."""
-        yield KeyTable(COLUMNS, id="contexts", opens="cluster", empty="none")
+        yield KeyTable(FIELDS.columns, id="contexts", opens="cluster", empty="none")
 
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show the rows."""
@@ -44,9 +60,9 @@ class ContextsPage(Page):
         self.board.command(f"ctx {event.key}")
 
 
-def _row(name: str) -> Row:
+def _listed(name: str) -> ListedContext:
     try:
         target = named_target(name)
     except KvError as error:
-        return Row(name, (name, "", (error.message, "warn")))
-    return Row(name, (name, target.origin.partition(" ")[0], ",".join(target.seeds)))
+        return ListedContext(name, "", (error.message, "warn"))
+    return ListedContext(name, target.origin.partition(" ")[0], ",".join(target.seeds))

@@ -6,19 +6,41 @@ Never: reads more than the first keys of each database.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from textual.widget import Widget
 
 from kvctl.client.blocking import Client, scan_keys
 from kvctl.console.model.view import ClusterView
 from kvctl.console.questionpage import QuestionPage
-from kvctl.console.widgets.table import Column, KeyTable, Row
+from kvctl.console.widgets.table import KeyTable
 from kvctl.operate.modes import databases
 from kvctl.operate.tables import list_tables
 from kvctl.output import show, tally
+from kvctl.render.fields import Row, TableField, TableFields
 
 COUNTED_MAX = 250
-COLUMNS = (Column("NAME", is_name=True), Column("KIND"), Column("CONTENTS", flex=True))
+TABLE = "DynamoDB table"
+
+
+class KeySource(NamedTuple):
+    """A database or a table."""
+
+    name: str
+    kind: str
+    contents: str = ""
+
+    @property
+    def tone(self) -> str:
+        """An empty database is dim."""
+        return "plain" if self.contents else "dim"
+
+
+FIELDS = TableFields[KeySource](
+    TableField("NAME", lambda s: (s.name, s.tone), is_name=True),
+    TableField("KIND", lambda s: (s.kind, "accent" if s.kind == TABLE else s.tone)),
+    TableField("CONTENTS", lambda s: (s.contents or "empty", s.tone), flex=True),
+)
 
 
 class DatabasesPage(QuestionPage[list[Row]]):
@@ -28,7 +50,7 @@ class DatabasesPage(QuestionPage[list[Row]]):
 
     def body(self) -> Iterable[Widget]:
         """One table."""
-        yield KeyTable(COLUMNS, id="sources", opens="keys")
+        yield KeyTable(FIELDS.columns, id="sources", opens="keys")
 
     def question(self, client: Client) -> list[Row]:
         """List the databases that have keys, then the tables, then the empty databases."""
@@ -40,16 +62,18 @@ class DatabasesPage(QuestionPage[list[Row]]):
             kind = "cache" if database.db in caches else "database"
             keys = [item.key for item in scan_keys(database, limit=COUNTED_MAX + 1, r=1)]
             if not keys:
-                empty.append(Row(name, ((name, "dim"), (kind, "dim"), ("empty", "dim"))))
+                empty.append(FIELDS.row(name, KeySource(name, kind)))
             else:
                 count = tally(len(keys), "key")
                 if len(keys) > COUNTED_MAX:
                     count = f"over {COUNTED_MAX} keys"
-                used.append(Row(name, (name, kind, f"{count}, from {show(keys[0])}")))
+                used.append(
+                    FIELDS.row(name, KeySource(name, kind, f"{count}, from {show(keys[0])}"))
+                )
         for table in list_tables(client):
             key = " and ".join(name for name, _ in table.schema.key)
-            cells = (table.name, ("DynamoDB table", "accent"), f"items by {key}")
-            used.append(Row(f"table {table.name}", cells))
+            source = KeySource(table.name, TABLE, f"items by {key}")
+            used.append(FIELDS.row(f"table {table.name}", source))
         return used + empty
 
     def show(self, view: ClusterView, now_ms: int) -> None:

@@ -19,12 +19,12 @@ from kvctl.console.page import Page
 from kvctl.console.text.events import LEVEL_TONES
 from kvctl.console.text.figures import clock
 from kvctl.console.widgets.dialogs import TextDialog, fact_table
-from kvctl.console.widgets.fields import TableField, TableFields, toned
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import Line
 from kvctl.facts.happenings import Happening, happening, happenings
 from kvctl.output import show, utc
+from kvctl.render.fields import TableField, TableFields, toned
 from kvnode.protocol.requests import Event
 
 SHOWN_MAX = 1_000

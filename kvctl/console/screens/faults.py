@@ -23,13 +23,13 @@ from kvctl.console.orders import SCENARIO, fault_command, fault_kinds
 from kvctl.console.page import Page
 from kvctl.console.text.figures import clock, span
 from kvctl.console.widgets.dialogs import NAME, TextDialog, fact_table
-from kvctl.console.widgets.fields import TableField, TableFields, toned
 from kvctl.console.widgets.orderform import Draft, OrderForm
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import Line, clean, folded
 from kvctl.output import show, suggest, utc
 from kvctl.render.faults import ACTIVE, Listed
+from kvctl.render.fields import TableField, TableFields, toned
 
 
 class Active(NamedTuple):

@@ -19,13 +19,13 @@ from kvctl.console.model.view import ClusterView
 from kvctl.console.page import Page
 from kvctl.console.text import cells
 from kvctl.console.text.figures import clock, span, took
-from kvctl.console.widgets.fields import TableField, TableFields
 from kvctl.console.widgets.pane import Pane
 from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import COLOURS, Line, Span, fit, joined, wrapped
 from kvctl.facts.health import DOWN, SUSPECT
 from kvctl.facts.news import REPORTS, RESTARTED, News, NewsStep, news_of
 from kvctl.output import natural_key, show, tally
+from kvctl.render.fields import TableField, TableFields
 
 FIELDS = TableFields[News](
     TableField("AT", lambda news: news.steps[0].at_ms, clock),

@@ -24,13 +24,13 @@ from kvctl.console.screens.node import NodePage, glance
 from kvctl.console.text.figures import count, size, span
 from kvctl.console.text.status import WIDE
 from kvctl.console.widgets.dialogs import Form
-from kvctl.console.widgets.fields import TableField, TableFields, toned
 from kvctl.console.widgets.pane import Pane
 from kvctl.console.widgets.plot import Plot, Series, picture_of
 from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import bar
 from kvctl.facts.health import Held
 from kvctl.output import show
+from kvctl.render.fields import TableField, TableFields, toned
 from kvctl.render.repair import left_s
 
 PLOT_MS = 300_000

@@ -34,7 +34,7 @@ from kvctl.console.text.figures import clock
 from kvctl.console.text.replicas import KeyDetails, key_lines, owners_line, sameness
 from kvctl.console.widgets.dialogs import Form, TextDialog
 from kvctl.console.widgets.pane import Pane, Text
-from kvctl.console.widgets.table import Column, KeyTable, Row
+from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import Cell, Line, cut_middle, wrapped
 from kvctl.local.dotlog import remember_dots
 from kvctl.operate.elements import ElementDraft
@@ -43,6 +43,7 @@ from kvctl.operate.parts import described_length, fetch_or_describe, fetch_witho
 from kvctl.operate.replicas import explain_sides
 from kvctl.output import show
 from kvctl.render.explain import combined, dots_of
+from kvctl.render.fields import Column, Row
 from kvctl.render.register import is_register
 from kvnode.protocol.redis.kinds import COLLECTIONS, DESCRIBED, STREAM
 from kvnode.protocol.redis.pages import kind_of

@@ -35,14 +35,14 @@ from kvctl.console.screens.item import ItemPage
 from kvctl.console.screens.key import KeyPage
 from kvctl.console.text import values
 from kvctl.console.text.figures import age, clock, size
-from kvctl.console.widgets.fields import TableField, TableFields
 from kvctl.console.widgets.pane import Pane, Text
-from kvctl.console.widgets.table import KeyTable, Row
+from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import Cell, Line, clean, cut_middle
 from kvctl.operate.browse import Branch, KeySearch, SearchPage, folded, parent_of
 from kvctl.operate.parts import fetch_or_describe
 from kvctl.operate.tables import TableItem
 from kvctl.output import show, tally
+from kvctl.render.fields import Row, TableField, TableFields
 
 PAGE, PAGE_BYTES = 200, 8_000_000
 """A search pauses once it has found so many more keys, or so many bytes of values."""

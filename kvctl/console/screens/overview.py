@@ -37,12 +37,12 @@ from kvctl.console.text.ringscene import DOZEN, RingScene
 from kvctl.console.text.status import TONES, answer_of
 from kvctl.console.widgets.dialogs import TextDialog, fact_table
 from kvctl.console.widgets.drawing import RingDrawing
-from kvctl.console.widgets.fields import TableField, TableFields
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.plot import Plot, Series, picture_of
 from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import Cached, Cell, Line, clean
 from kvctl.output import show
+from kvctl.render.fields import TableField, TableFields
 from kvctl.render.merkle import counted
 
 WRONG, EARLIER = "What is wrong, and when it ends", "Earlier incidents; nothing is wrong now"

@@ -29,8 +29,6 @@ from kvctl.console.text import cells
 from kvctl.console.text.change import cell_text, change_lines
 from kvctl.console.text.figures import count, size, span
 from kvctl.console.text.ringpicture import RingStyle
-from kvctl.console.widgets import table
-from kvctl.console.widgets.fields import TableField, TableFields, toned
 from kvctl.console.widgets.orderform import Draft, OrderForm
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.table import KeyTable
@@ -46,6 +44,7 @@ from kvctl.facts.shape import (
     transfers,
 )
 from kvctl.output import natural_key, show, suggest
+from kvctl.render.fields import Row, TableField, TableFields, toned
 from kvctl.render.shape import plan_head, regroup_lines, staged_text
 from kvnode.protocol.requests import ClusterReport, Plan
 from kvnode.protocol.ring import Member, Ring
@@ -335,7 +334,7 @@ def moving_lines(view: ClusterView, now_ms: int) -> list[Line]:
 
 def member_rows(
     view: ClusterView, ring: Ring, outside: Sequence[Member], *, colour: bool
-) -> list[table.Row]:
+) -> list[Row]:
     """A row for each node: its copies before and after the moves of this ring."""
     members = {member.id: member for member in (*ring.members, *outside)}
     before, after = replicas(ring), replicas(settled(ring))

@@ -20,7 +20,7 @@ from kvctl.console.screens.key import KeyPage
 from kvctl.console.text.figures import rate
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.plot import Plot, Series, picture_of
-from kvctl.console.widgets.table import Column, KeyTable, Row
+from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import Cell
 from kvctl.facts import queues as facts
 from kvctl.operate.queues import QueueReader
@@ -29,40 +29,6 @@ from kvctl.render import queues as render
 from kvnode.protocol.redis.databases import split_key
 
 EVERY_S, ROWS = 2.0, 50
-TREND_TONES: dict[str | None, str] = {
-    facts.GROWING: "warn",
-    facts.DRAINING: "good",
-    facts.STEADY: "plain",
-}
-RANKS = {title: rank for rank, title in enumerate(reversed(render.SHED), 1)}
-
-
-def _columns(titles: Sequence[str]) -> list[Column]:
-    return [
-        Column(
-            title=title,
-            right=title in render.NUMBERS,
-            rank=RANKS.get(title, 0),
-            rare=title in ("LAG", "PENDING"),
-            is_name=title == titles[0],
-        )
-        for title in titles
-    ]
-
-
-def _row(key: bytes, titles: Sequence[str], texts: Sequence[str], outlook: facts.Outlook) -> Row:
-    trend = TREND_TONES.get(outlook.trend, "dim")
-    tones = {"DB": "dim", "TYPE": "dim", "HISTORY": trend}
-    cells: list[Cell] = []
-    order: list[object] = []
-    for title, text in zip(titles[:-1], texts, strict=False):
-        is_number = title in render.NUMBERS
-        shown = f"{int(text):,}" if is_number and text.isdigit() else text
-        cells.append((shown, tones.get(title, "plain")))
-        order.append(float(text or 0) if is_number else text)
-    cells.append((texts[-1], trend))
-    order.append(float("inf") if outlook.empty_in_s is None else outlook.empty_in_s)
-    return Row(key.hex(), tuple(cells), tuple(order))
 
 
 def _summary(found: facts.ClusterQueues) -> tuple[Cell, ...]:
@@ -71,7 +37,7 @@ def _summary(found: facts.ClusterQueues) -> tuple[Cell, ...]:
     trends = Counter(queue.outlook.trend for queue in found.queues)
     for trend in (facts.GROWING, facts.DRAINING):
         if trends[trend]:
-            parts += [", ", (f"{trends[trend]} {trend}", TREND_TONES[trend])]
+            parts += [", ", (f"{trends[trend]} {trend}", render.TREND_TONES[trend])]
     return (
         *parts,
         *((f"; {note}", "warn") for note in (*render.caveats(found), *render.laggards(found))),
@@ -93,8 +59,8 @@ class QueuesScreen(PollingPage[facts.ClusterQueues]):
     def body(self) -> Iterable[Widget]:
         """A summary, the queues, and the details of one."""
         yield Text(id="summary")
-        yield KeyTable(_columns(render.TITLES), id="queues", opens="key", empty="")
-        yield KeyTable(_columns(render.GROUP_TITLES), id="groups", empty="")
+        yield KeyTable(render.QUEUE_FIELDS.columns, id="queues", opens="key", empty="")
+        yield KeyTable(render.GROUP_FIELDS.columns, id="groups", empty="")
         with Horizontal(id="trends"):
             yield Plot(_length, id="length")
             yield Plot(rate, id="rates")
@@ -117,7 +83,7 @@ class QueuesScreen(PollingPage[facts.ClusterQueues]):
             summary.show([_summary(found)])
             table.set_empty(render.NONE_IN_USE)
         queues = sorted(found.queues, key=lambda queue: queue.key) if found else []
-        table.show([_row(q.key, render.TITLES, render.queue_cells(q), q.outlook) for q in queues])
+        table.show([render.QUEUE_FIELDS.row(queue.key.hex(), queue) for queue in queues])
         selected = next((queue for queue in queues if queue.key.hex() == table.cursor_key), None)
         self._show_groups(selected.groups if selected else ())
         self._show_plots(selected.history if selected else (), view)
@@ -126,8 +92,7 @@ class QueuesScreen(PollingPage[facts.ClusterQueues]):
         table = self.query_one("#groups", KeyTable)
         table.display = bool(groups)
         table.styles.height = len(groups) + 3
-        titles = render.GROUP_TITLES
-        table.show([_row(g.backlog.name, titles, render.group_cells(g), g.outlook) for g in groups])
+        table.show([render.GROUP_FIELDS.row(group.backlog.name.hex(), group) for group in groups])
 
     def _show_plots(self, points: Sequence[facts.QueuePoint], view: ClusterView) -> None:
         times = [point.wall_ms for point in points]

@@ -24,11 +24,11 @@ from kvctl.console.screens.partition import PartitionPage
 from kvctl.console.text.events import event_lines
 from kvctl.console.text.exchanges import NO_TRACE, exchange_lines, progress_line, refill_lines
 from kvctl.console.text.figures import clock, count, rate, size, span
-from kvctl.console.widgets.fields import TableField, TableFields, toned
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import Cell, Line, wrapped
 from kvctl.output import show, tally
+from kvctl.render.fields import TableField, TableFields, toned
 from kvctl.render.merkle import paths_of
 from kvctl.render.repair import repair_word
 from kvnode.protocol.reports import ExchangeTrace, ExchangeView

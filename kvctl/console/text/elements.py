@@ -7,29 +7,57 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from kvctl.console.text.values import cell_text
-from kvctl.console.widgets.table import Column, Row
 from kvctl.console.widgets.tones import Cell
 from kvctl.operate.elements import SeenElement, texts_of
 from kvctl.output import utc
+from kvctl.render.fields import Row, TableField, TableFields
 from kvnode.protocol.redis.elements import short_digest
 from kvnode.protocol.redis.kinds import LIST, SET, STREAM, ZSET
 from kvnode.protocol.types import HASH
 
-COLUMNS = {
-    LIST: (Column("INDEX", right=True), Column("ELEMENT", flex=True)),
-    SET: (Column("#", right=True), Column("MEMBER", flex=True)),
-    HASH: (Column("FIELD", is_name=True), Column("VALUE", flex=True)),
-    ZSET: (
-        Column("RANK", right=True, rank=1),
-        Column("MEMBER", is_name=True),
-        Column("SCORE", flex=True),
+
+class ShownElement(NamedTuple):
+    """An element with its texts."""
+
+    rank: int | None
+    stored_name: bytes
+    name: str
+    value: str
+
+
+def _unnamed(position: str, content: str) -> TableFields[ShownElement]:
+    return TableFields[ShownElement](
+        TableField(position, lambda e: e.rank, lambda rank: (f"{rank:,}", "accent"), right=True),
+        TableField(content, lambda e: e.name or ("(empty)", "dim"), flex=True),
+    )
+
+
+ELEMENT_FIELDS = {
+    LIST: _unnamed("INDEX", "ELEMENT"),
+    SET: _unnamed("#", "MEMBER"),
+    HASH: TableFields[ShownElement](
+        TableField("FIELD", lambda e: (e.name, "accent"), is_name=True),
+        TableField("VALUE", lambda e: e.value, flex=True),
     ),
-    STREAM: (
-        Column("ID", is_name=True),
-        Column("TIME (UTC)", rank=1, rare=True),
-        Column("FIELDS", flex=True),
+    ZSET: TableFields[ShownElement](
+        TableField(
+            "RANK",
+            lambda e: e.rank,
+            lambda rank: (f"{rank:,}", "dim"),
+            right=True,
+            rank=1,
+            rare=True,
+        ),
+        TableField("MEMBER", lambda e: (e.name, "accent"), is_name=True),
+        TableField("SCORE", lambda e: e.value, flex=True),
+    ),
+    STREAM: TableFields[ShownElement](
+        TableField("ID", lambda e: (e.name, "accent"), is_name=True),
+        TableField("TIME (UTC)", lambda e: _time_of(e.stored_name), rank=1, rare=True),
+        TableField("FIELDS", lambda e: e.value, flex=True),
     ),
 }
 GO_TO = {
@@ -52,22 +80,11 @@ def element_rows(kind: int, listed: Sequence[SeenElement], *, is_excerpt: bool) 
         key = short_digest(seen.element.name).hex()
         if counts[seen.element.name] > 1:
             key += f" {seen.rank}"
-        cells = _cells(kind, seen)
-        if is_excerpt and kind == ZSET:
-            cells = "", *cells[1:]  # these are not the lowest members
-        rows.append(Row(key, cells))
+        rank = None if is_excerpt and kind == ZSET else seen.rank  # not the lowest members
+        name, value = map(cell_text, texts_of(seen.element))
+        shown = ShownElement(rank=rank, stored_name=seen.element.name, name=name, value=value)
+        rows.append(ELEMENT_FIELDS[kind].row(key, shown))
     return rows
-
-
-def _cells(kind: int, seen: SeenElement) -> tuple[Cell, ...]:
-    name, value = map(cell_text, texts_of(seen.element))
-    if kind == HASH:
-        return (name, "accent"), value
-    if kind == ZSET:
-        return (f"{seen.rank:,}", "dim"), (name, "accent"), value
-    if kind == STREAM:
-        return (name, "accent"), _time_of(seen.element.name), value
-    return (f"{seen.rank:,}", "accent"), name or ("(empty)", "dim")
 
 
 def _time_of(entry_id: bytes) -> Cell:

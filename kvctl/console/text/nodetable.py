@@ -10,9 +10,8 @@ from typing import NamedTuple
 from kvctl.console.model.view import ClusterView, NodeRow, fault_name
 from kvctl.console.text import cells
 from kvctl.console.text.figures import count, rate, share, size, span, took
-from kvctl.console.widgets.fields import TableField, TableFields, toned
-from kvctl.console.widgets.table import Row
 from kvctl.console.widgets.tones import Cell
+from kvctl.render.fields import Row, TableField, TableFields, toned
 from kvctl.render.sparklines import spark
 from kvnode.protocol.reports import NodeReport
 

@@ -6,7 +6,6 @@ grid.py          the partitions as cells
 drawing.py       the ring as a circle
 plot.py          a plot over time
 palette.py     finds a screen, an action or a theme
-fields.py      the columns of a table, each declared once
 pane.py          lines of text, with or without scrolling
 dialogs.py       confirmations, forms and texts over a page
 orderform.py     a form that puts a command together; `choice.py` is its list of words

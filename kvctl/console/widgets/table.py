@@ -13,7 +13,6 @@ import re
 from collections.abc import Sequence
 from typing import ClassVar
 
-from msgspec import Struct
 from rich.segment import Segment
 from textual import events
 from textual.binding import BindingType
@@ -36,37 +35,13 @@ from kvctl.console.widgets.tones import (
     widest,
 )
 from kvctl.output import natural_key
+from kvctl.render.fields import Column, Row
 
 MARK, IDLE_MARK, GAP = "▸", "▹", 2
 """The cursor in the panel where keys work, and in the others; the blanks between columns."""
 NO_ROW = -1
 FLEX_MIN = 12
 """The width up to which a flexible column counts when columns are left out."""
-
-
-class Column(Struct, frozen=True):
-    """A column of a table."""
-
-    title: str
-    right: bool = False
-    most: int = 24
-    """The greatest width. A flexible column takes all remaining room instead."""
-    flex: bool = False
-    rank: int = 0
-    """Columns with the highest rank are left out first."""
-    rare: bool = False
-    """Whether the column is left out while all its cells are empty."""
-    is_name: bool = False
-    """Whether the column gets the free width first, and is cut in the middle."""
-
-
-class Row(Struct, frozen=True):
-    """The cells of a row, and the values to sort it by."""
-
-    key: str
-    cells: tuple[Cell, ...]
-    order: tuple[object, ...] = ()
-    """One value for each column; empty to sort by the text of the cells."""
 
 
 class KeyTable(Toned, ScrollView, can_focus=True):

@@ -29,10 +29,10 @@ from kvctl.console.themes import (
     SIXTEEN,
 )
 from kvctl.output import escape
+from kvctl.render.fields import Cell as Cell
 
 Span: TypeAlias = tuple[str, str]
 """A text and its tone."""
-Cell: TypeAlias = "str | Span"
 Line: TypeAlias = "Sequence[Cell]"
 
 GOOD, WARN, BAD, DIM, HEAD, ACCENT, PLAIN = "good", "warn", "bad", "dim", "head", "accent", "plain"

@@ -9,13 +9,39 @@ Promises: a column is sorted by the value that it shows; an unknown value is `-`
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeAlias, TypeVar
 
-from kvctl.console.widgets.table import Column, Row
-from kvctl.console.widgets.tones import Cell, text_of
+from msgspec import Struct
 
+Cell: TypeAlias = str | tuple[str, str]
+"""A text, or a text and the tone that it has in the console."""
 Subject = TypeVar("Subject")
 Form = Callable[[Any], Cell]
+
+
+class Column(Struct, frozen=True):
+    """A column of a table."""
+
+    title: str
+    right: bool = False
+    most: int = 24
+    """The greatest width. A flexible column takes all remaining room instead."""
+    flex: bool = False
+    rank: int = 0
+    """Columns with the highest rank are left out first."""
+    rare: bool = False
+    """Whether the column is left out while all its cells are empty."""
+    is_name: bool = False
+    """Whether the column gets the free width first, and is cut in the middle."""
+
+
+class Row(Struct, frozen=True):
+    """The cells of a row, and the values to sort it by."""
+
+    key: str
+    cells: tuple[Cell, ...]
+    order: tuple[object, ...] = ()
+    """One value for each column; empty to sort by the text of the cells."""
 
 
 class TableField(Generic[Subject]):
@@ -46,7 +72,7 @@ class TableField(Generic[Subject]):
         cell = self._form(value) if self._form else value
         if self._order is not None:
             return cell, self._order(subject)
-        return cell, value if self._form else text_of(cell)
+        return cell, value if self._form else _untoned(cell)
 
 
 class TableFields(Generic[Subject]):
@@ -60,6 +86,14 @@ class TableFields(Generic[Subject]):
         """The row of a subject."""
         cells, order = zip(*(field.read(subject) for field in self._fields), strict=True)
         return Row(key, cells, order)
+
+    def texts(self, subject: Subject) -> tuple[str, ...]:
+        """The cells of a subject without their tones, for the command line."""
+        return tuple(_untoned(field.read(subject)[0]) for field in self._fields)
+
+
+def _untoned(cell: Cell) -> str:
+    return cell if isinstance(cell, str) else cell[0]
 
 
 def toned(form: Callable[[Any], str], tone: str) -> Form:
