@@ -101,8 +101,6 @@ def generate(root: Path) -> dict[str, str]:
     saved = results.load(root)
     blocks = {entry.topic: topic(entry.topic, saved) for entry in ENTRIES.values()}
     blocks |= summaries(saved.get("peers"), saved.get("celery"))
-    faults = saved.get("faults")
-    blocks["beside_faults"] = "\n".join(faults.report) if faults else f"Run `{command('faults')}`."
 
     def fill(block: re.Match[str]) -> str:
         return f"{block[1]}\n{blocks[block[2]]}\n\n{block[3]}"
