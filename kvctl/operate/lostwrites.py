@@ -30,6 +30,10 @@ KEYS = 1_000
 LOST_KEYS = 3
 """An exchange compares at most about 160 hashes to find so many: under a fifth of `KEYS`."""
 TTL_S = 600
+BATCH_KEYS = 125
+BATCH_GAP_S = 75
+"""Each batch expires so much later than the last, so that `diagnose` sees no mass removal."""
+TTL_S_MAX = TTL_S + (KEYS - LOST_KEYS - 1) // BATCH_KEYS * BATCH_GAP_S
 REPORT_MS = 1_000
 WRITE_S = 10.0
 
@@ -91,8 +95,10 @@ def lose_writes(client: Client, plan: LossPlan) -> list[bytes]:
     database = client.database(plan.db)
     nodefaults.inflict_on(client, fault, fault.nodes, config.FAULT_FOR_MS, WRITE_S, WRITE_S)
     try:
-        _write(database, keys[LOST_KEYS:], plan.coordinator)
-        _write(database, keys[:LOST_KEYS], plan.coordinator)
+        for batch, start in enumerate(range(LOST_KEYS, KEYS, BATCH_KEYS)):
+            ttl_s = TTL_S + batch * BATCH_GAP_S
+            _write(database, keys[start : start + BATCH_KEYS], plan.coordinator, ttl_s)
+        _write(database, keys[:LOST_KEYS], plan.coordinator, TTL_S)
     finally:
         healed = client.admin.ask_each(
             lambda rid, _: HealFault(rid, fault.id), fault.nodes, WRITE_S
@@ -136,10 +142,10 @@ def _hash_tags(partition: int, q: int) -> list[bytes]:
     return tags
 
 
-def _write(client: Client, keys: list[bytes], coordinator: NodeId) -> None:
+def _write(client: Client, keys: list[bytes], coordinator: NodeId, ttl_s: int) -> None:
     pairs = dict.fromkeys(keys, b"x")
     results = client.put_many(
-        pairs, w="all", mode="eventual", ttl=TTL_S, via=coordinator, timeout=WRITE_S
+        pairs, w="all", mode="eventual", ttl=ttl_s, via=coordinator, timeout=WRITE_S
     )
     for result in results.values():
         if isinstance(result, KvError):

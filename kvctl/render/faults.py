@@ -14,7 +14,7 @@ from msgspec import Struct
 from kvctl.facts.faults import Told, in_force
 from kvctl.facts.health import span
 from kvctl.local import faultlog
-from kvctl.operate.lostwrites import KEYS, TTL_S, LossPlan
+from kvctl.operate.lostwrites import KEYS, TTL_S_MAX, LossPlan
 from kvctl.output import Object, Table, View, show, suggest, utc
 from kvnode.protocol import faults as inside
 from kvnode.protocol.faults import Fault
@@ -131,7 +131,7 @@ def lost_writes_view(plan: LossPlan, lost: Sequence[bytes]) -> View:
         "prefix": plan.prefix,
         "written": KEYS,
         "lost": [key.decode() for key in lost],
-        "ttl_s": TTL_S,
+        "ttl_s": TTL_S_MAX,
     }
     row = (plan.node, plan.partition, KEYS, len(lost), plan.db, plan.prefix)
     columns = ("NODE", "PARTITION", "WRITTEN", "LOST", "DB", "PREFIX")

@@ -12,6 +12,7 @@ import pytest
 from kvctl.cli.keys.values import put
 from kvctl.cli.line.running import Ctl, Shared
 from kvctl.client.errors import Refused
+from kvctl.facts.diagnosis.clients import REMOVED_MIN
 from kvctl.operate import lostwrites, nodefaults
 from kvnode.core.values.hashtree import HashTree, span_of
 from kvnode.protocol.ring import Partition, partition_of
@@ -58,6 +59,9 @@ def test_only_merkle_repair_brings_the_lost_writes(cluster: Cluster, ctl: Kvctl)
         assert ctl("fault", "heal", "--all").code == 0
         items = list(client.scan(prefix=result["prefix"]))
         assert len(items) == 1000 and all(item.siblings[0].expires_at for item in items)
+        expiries = sorted(item.siblings[0].expires_at for item in items)
+        spans = zip(expiries, expiries[REMOVED_MIN - 1 :], strict=False)
+        assert min(last - first for first, last in spans) > 60_000, "no mass removal"
 
 
 def test_nothing_is_written_unless_every_owner_allows_faults(tmp_path: Path) -> None:

@@ -93,7 +93,7 @@ def add(app: typer.Typer) -> None:
     command(app, effect)(partition)
     effect = Destroys(
         question="Write test keys that expire, and make {0} miss a few of them without a hint.",
-        result="{0} has missed a few writes; Merkle repair will find them",
+        result="{0} was made to miss a few writes; see Merkle repair",
     )
     command(app, effect)(lose_writes)
     effect = Destroys(question="Delay every message that {0} sends by {1}.")
@@ -231,7 +231,7 @@ def lose_writes(
     """Make a node miss a few writes, for Merkle repair to find.
 
     This writes 1,000 test keys to one partition. The node misses three, and no hint is kept. The
-    keys have a random prefix and expire after 10 minutes. No other key is touched.
+    keys have a random prefix and expire after 10 to 20 minutes. No other key is touched.
     """
     from kvctl.operate import lostwrites
     from kvctl.render.faults import lost_writes_view
