@@ -16,7 +16,7 @@ from typing import NamedTuple
 from kvctl.client.blocking import Client
 from kvctl.client.errors import KvError
 from kvctl.facts.conditions import CONDITIONS
-from kvctl.facts.health import held, reports_of, states
+from kvctl.facts.health import DOWN, held, reports_of, states
 from kvctl.facts.news import news_of
 from kvctl.facts.schemes import SCHEMES, compared
 from kvctl.labs.script import UNKNOWN
@@ -171,6 +171,15 @@ class Measurement:
         ]
         return {step.node: step.sources[0] for step in restarts[-1].steps}[observer]
 
+    def reporters(self, node: str) -> int:
+        """The fewest reporters that any member knew of when it called a node down."""
+        return min(
+            len(step.sources)
+            for news in news_of(self._client.admin.events())
+            for step in news.steps
+            if news.about == node and step.what == DOWN
+        )
+
     def keys(self, node: str) -> int:
         """How many keys with a value a node holds."""
         return sum(report.keys for report in self._reports(node))
@@ -291,6 +300,7 @@ FACTS = {
     "sees": Fact("NODE NODE", Measurement.sees, "{0}'s view of {1}"),
     "silence": Fact("NODE NODE", Measurement.silence, "{1}'s silence to {0}, in s,"),
     "told-by": Fact("NODE NODE", Measurement.told_by, "who told {0} of {1}'s restart"),
+    "reporters": Fact("NODE", Measurement.reporters, "the number of reporters of {0}"),
     "keys": Fact("NODE|all", Measurement.keys, "the number of keys on {0}"),
     "hints": Fact("NODE|all", Measurement.hints, "the number of hints for {0}"),
     "reached": Fact("|".join(CONDITIONS), Measurement.reached, "{0}"),
