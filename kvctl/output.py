@@ -198,6 +198,11 @@ def natural_key(name: str) -> tuple[list[str | int], str]:
     return [int(part) if index % 2 else part for index, part in enumerate(parts)], name
 
 
+def natural_list(names: Iterable[str], separator: str = ", ") -> str:
+    """Names, or phrases that begin with one, in a sentence: n2 comes before n10."""
+    return separator.join(sorted(names, key=natural_key))
+
+
 def tally(count: int, thing: str) -> str:
     """How many there are of something, as people say it: 1 key, 2,400 keys."""
     return f"{count:,} {thing}{'s' * (count != 1)}"

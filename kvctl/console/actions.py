@@ -194,6 +194,7 @@ def _quorum_texts(blast: Mapping[str, Any]) -> tuple[str, ...]:
         side_text(side["nodes"], side["served"], blast["partitions"]) for side in blast["sides"]
     ]
     if len(sides) > 1:
+        sides.insert(0, "With R = a majority of the owners:")
         sides.append(puts_text([(side["nodes"], side["accepts_puts"]) for side in blast["sides"]]))
     else:
         sides = []

@@ -22,6 +22,7 @@ import msgspec
 from msgspec import Struct
 
 from kvctl.facts.health import DOWN, SUSPECT, UP, size
+from kvctl.output import natural_list
 from kvnode.protocol.requests import Event
 
 INFO, WARNING, ERROR = "info", "warning", "error"
@@ -262,15 +263,15 @@ def _of_splits(found: Sequence[Happening]) -> list[Happening]:
 
 def _join(joined: list[Happening], one: Happening, words: str) -> None:
     """Add what the same nodes say of one more node to their line, or begin that line."""
-    by = ",".join(one.told_by)
+    by = natural_list(one.told_by, ",")
     for i, other in enumerate(joined):
-        same = other.text == words.format(by, other.about)
+        same = other.text == words.format(by, natural_list(other.about.split(","), ","))
         if same and one.at_ms - other.at_ms <= SAME_MS:
             about = ",".join(sorted((*other.about.split(","), one.about)))
             joined[i] = msgspec.structs.replace(
                 other,
                 about=about,
-                text=words.format(by, about),
+                text=words.format(by, natural_list(about.split(","), ",")),
                 facts=(*other.facts, *one.facts),
                 until_ms=max(other.until_ms, one.until_ms),
             )

@@ -17,6 +17,7 @@ from collections.abc import Sequence
 import msgspec
 from msgspec import Struct
 
+from kvctl.output import natural_list
 from kvctl.output import size as size
 from kvnode.protocol.names import protocol_range
 from kvnode.protocol.reports import HintsFor, NodeReport, PeerView
@@ -118,7 +119,7 @@ def silent(cluster: ClusterReport) -> list[NodeId]:
 
 def uncounted(quiet: Sequence[NodeId]) -> str:
     """What is not known of hints while these members do not answer, as a sentence."""
-    return f"{', '.join(quiet)} did not answer, and hints stored there are not counted"
+    return f"{natural_list(quiet)} did not answer, and hints stored there are not counted"
 
 
 def reached(ring: Ring, reports: Sequence[NodeReport | None]) -> dict[int, int]:
@@ -215,7 +216,8 @@ def protocols(reports: Sequence[NodeReport | None]) -> str:
     if not nodes or max(oldest for oldest, _ in nodes) <= min(newest for _, newest in nodes):
         return ""
     each = (
-        f"protocol {protocol_range(*known)} on {', '.join(nodes[known])}" for known in sorted(nodes)
+        f"protocol {protocol_range(*known)} on {natural_list(nodes[known])}"
+        for known in sorted(nodes)
     )
     return f"members without a common protocol cannot work together: {'; '.join(each)}"
 
@@ -226,7 +228,7 @@ def strangers(cluster: ClusterReport) -> list[str]:
     for report in reports_of(cluster):
         for stranger in report.strangers:
             finders.setdefault(stranger.text, []).append(report.id)
-    return [f"{text} (found by {', '.join(ids)})" for text, ids in sorted(finders.items())]
+    return [f"{text} (found by {natural_list(ids)})" for text, ids in sorted(finders.items())]
 
 
 def epoch_agreed(cluster: ClusterReport) -> bool:

@@ -54,7 +54,7 @@ from kvctl.facts.thresholds import (
     oversized_text,
 )
 from kvctl.facts.tombstones import has_many_tombstones, tombstones_text
-from kvctl.output import show, suggest, tally
+from kvctl.output import natural_list, show, suggest, tally
 from kvnode.config import CLOCK_AHEAD_MAX_MS, MUST_AGREE, SHOULD_AGREE, Settings, keystate
 from kvnode.protocol.annotations import under_replicated
 from kvnode.protocol.checks import depends_on_one_rack, repair_age, unbalanced_members
@@ -202,7 +202,7 @@ def _members(cluster: ClusterReport, ended: Mapping[str, str]) -> Finding:
     for member, state in zip(cluster.ring.members, states(cluster), strict=True):
         by_state.setdefault(state, []).append(member.id)
     odd = [
-        f"{', '.join(by_state[state])} {state}" for state in (DOWN, SUSPECT) if state in by_state
+        f"{natural_list(by_state[state])} {state}" for state in (DOWN, SUSPECT) if state in by_state
     ]
     quiet = silent(cluster)
     odd += [f"{node} did not answer" for node in quiet if node not in by_state.get(DOWN, ())]
@@ -230,15 +230,17 @@ def _ring(cluster: ClusterReport) -> Finding:
         # What is on its way is as it should be, and not at rest.
         away, members = silent(cluster), len(cluster.ring.members)
         if members - len(away) >= majority(members):
-            if full := ", ".join(map(show, waiting_for_space(cluster))):
+            if full := natural_list(map(show, waiting_for_space(cluster))):
                 advice = f"free disk space on {full}, or run: kvctl cluster cancel"
                 return Finding("ring agreed", WARN, problem, advice)
             return Finding("ring agreed", WARN, problem)
-        text = f"{problem}; without {', '.join(away)} the change can neither end nor be cancelled"
+        text = (
+            f"{problem}; without {natural_list(away)} the change can neither end nor be cancelled"
+        )
         way_out = "start them; if they are gone for good: kvctl cluster force-remove NODE for each"
         return Finding("ring agreed", WARN, text, way_out)
     if problem:
-        epochs = ", ".join(f"{r.id} {r.epoch}" for r in reports_of(cluster))
+        epochs = natural_list(f"{r.id} {r.epoch}" for r in reports_of(cluster))
         return Finding("ring agreed", FAIL, f"{problem} ({epochs})")
     return Finding(
         "ring agreed",
@@ -254,7 +256,7 @@ def _coverage(cluster: ClusterReport) -> Finding:
         return Finding("coverage", OK, f"all owners of all {ring.q} partitions answer")
     away = silent(cluster)
     nobody = sum(m == len(owners) for m, owners in zip(missing, ring.owners, strict=True))
-    text = f"{sum(map(bool, missing))} of {ring.q} partitions have unreachable owners: {', '.join(away)}"
+    text = f"{sum(map(bool, missing))} of {ring.q} partitions have unreachable owners: {natural_list(away)}"
     if nobody:
         text += f"; no owner of {nobody} partitions answers"
     return Finding(
@@ -284,7 +286,7 @@ def _maintenance(cluster: ClusterReport) -> list[Finding]:
             Finding(
                 "maintenance",
                 OK,
-                f"the autoscaler does not replace {', '.join(nodes)}",
+                f"the autoscaler does not replace {natural_list(nodes)}",
                 remark=True,
             )
         ]
@@ -313,7 +315,7 @@ def _writable(cluster: ClusterReport) -> Finding:
         return Finding(
             "writable", OK, f"all {len(reports_of(cluster))} nodes that answer take writes"
         )
-    text = "; ".join(f"{r.id}: {r.problem or 'takes no writes'}" for r in stuck)
+    text = natural_list((f"{r.id}: {r.problem or 'takes no writes'}" for r in stuck), "; ")
     return Finding("writable", WARN, text, suggest("kvctl node logs {}", stuck[0].id))
 
 
@@ -330,7 +332,9 @@ def _hints(cluster: ClusterReport) -> Finding:
     oldest = span(max(h.age_ms for h in kept))
     text = f"nodes keep {tally(count, 'hint')} ({taken}, the oldest for {oldest})"
     if stuck:
-        return Finding("hints", WARN, f"{text}; {', '.join(stuck)} cannot be reached to take them")
+        return Finding(
+            "hints", WARN, f"{text}; {natural_list(stuck)} cannot be reached to take them"
+        )
     return Finding("hints", WARN, f"{text}; they are being delivered")
 
 
@@ -355,7 +359,7 @@ def _repair_age(cluster: ClusterReport) -> Finding:
         return Finding(
             "repair age",
             max(state, WARN, key=(OK, WARN, FAIL).index),
-            f"{text}; paused on {', '.join(paused)}",
+            f"{text}; paused on {natural_list(paused)}",
             "kvctl repair resume",
         )
     return Finding("repair age", state, text)
@@ -378,7 +382,7 @@ def _missed(cluster: ClusterReport) -> Finding:
     missed = [r for r in reports_of(cluster) if r.needs_repair]
     if not missed:
         return Finding("needs repair", OK, "no replicas are known to differ")
-    told_by = ", ".join(f"{r.id} {r.needs_repair}" for r in missed)
+    told_by = natural_list(f"{r.id} {r.needs_repair}" for r in missed)
     first = next(known(missed), None)
     text = f"replicas known to differ, by node: {told_by}"
     return Finding("needs repair", WARN, f"{text}; {first}" if first is not None else text)
@@ -393,8 +397,8 @@ def _recovering(cluster: ClusterReport) -> Finding:
     ]
     if not found:
         return Finding("recovering", OK, "every copy counts for quorum reads")
-    text = f"not counted for quorum reads yet: {', '.join(found)}"
-    gone = ", ".join(silent(cluster))
+    text = f"not counted for quorum reads yet: {natural_list(found)}"
+    gone = natural_list(silent(cluster))
     if gone:
         text += f"; this may wait for {gone}. If that is lost for good: kvctl repair waive"
     return Finding("recovering", WARN, text)
@@ -410,11 +414,11 @@ def _votes(cluster: ClusterReport) -> Finding:
         return Finding(
             "votes",
             WARN,
-            f"cannot vote until lost strong keys are recovered: {', '.join(lost)}; {way_out}",
+            f"cannot vote until lost strong keys are recovered: {natural_list(lost)}; {way_out}",
         )
     holes = [f"{r.holes} on {r.id}" for r in reports_of(cluster) if r.holes]
     if holes:
-        text = f"fetching damaged strong keys from replicas: {', '.join(holes)}"
+        text = f"fetching damaged strong keys from replicas: {natural_list(holes)}"
         return Finding(
             "votes",
             WARN,
@@ -422,7 +426,7 @@ def _votes(cluster: ClusterReport) -> Finding:
         )
     waived = [f"{r.id} in {r.waived} partitions" for r in reports_of(cluster) if r.waived]
     what = "an operator accepted data loss, which may include part of a transaction"
-    given_up = f"; {what}: {', '.join(waived)}" if waived else ""
+    given_up = f"; {what}: {natural_list(waived)}" if waived else ""
     return Finding(
         "votes", OK, f"every owner can vote in mode strong{given_up}", remark=bool(waived)
     )
@@ -433,7 +437,7 @@ def _damage(cluster: ClusterReport) -> Finding:
     damaged = [report for report in reports_of(cluster) if damage_text(report)]
     if not damaged:
         return Finding("damage", OK, "no damaged rows found")
-    text = "; ".join(f"{report.id} {damage_text(report)}" for report in damaged)
+    text = natural_list((f"{report.id} {damage_text(report)}" for report in damaged), "; ")
     if any(map(needs_operator, damaged)):
         return Finding("damage", FAIL, f"{text}. {WAY_OUT}", "kvctl repair waive --dry-run")
     return Finding("damage", FAIL if any(r.damage.rebuilding for r in damaged) else WARN, text)
@@ -445,7 +449,7 @@ def _disk(cluster: ClusterReport) -> Finding:
     least = min(full or short or reports, key=lambda r: r.disk_free_bytes)
     text = f"{least.id} has the least free space, {size(least.disk_free_bytes)}"
     if full:
-        text = f"full and refusing new data: {', '.join(r.id for r in full)}; {text}"
+        text = f"full and refusing new data: {natural_list(r.id for r in full)}; {text}"
     elif short and least.disk_headroom_bytes:
         text += f"; below {size(least.disk_headroom_bytes)} it refuses new data"
     if tombstones := tombstones_text([least]):
@@ -544,7 +548,7 @@ def _settings(cluster: ClusterReport) -> Finding:
 def _keys(cluster: ClusterReport) -> Finding:
     """Certificates that end, reloads that failed, and a change of the cluster's key."""
     if older := _without_scopes(cluster):
-        text = f"the list of identities has scopes, which are not in force on {' '.join(older)}"
+        text = f"the list of identities has scopes, which are not in force on {natural_list(older, ' ')}"
         return Finding("keys", FAIL, text, "upgrade these nodes to 0.5.0, or remove the scopes")
     nodes: dict[tuple[bool, str], list[str]] = {}
     for report in reports_of(cluster):
@@ -552,7 +556,7 @@ def _keys(cluster: ClusterReport) -> Finding:
             nodes.setdefault(problem, []).append(report.id)
     if not nodes:
         return Finding("keys", OK, "no certificate expires soon, and no reload has failed")
-    text = "; ".join(f"{' '.join(ids)}: {what}" for (_, what), ids in nodes.items())
+    text = "; ".join(f"{natural_list(ids, ' ')}: {what}" for (_, what), ids in nodes.items())
     return Finding("keys", FAIL if any(locks_out for locks_out, _ in nodes) else WARN, text)
 
 
@@ -580,5 +584,5 @@ def _differing(values: Mapping[Any, object]) -> str:
     nodes: dict[object, list[str]] = {}
     for node, value in values.items():
         nodes.setdefault(value, []).append(node)
-    each = [f"{value} on {' '.join(ids)}" for value, ids in nodes.items()]
+    each = [f"{value} on {natural_list(ids, ' ')}" for value, ids in nodes.items()]
     return ", ".join(each) if len(each) > 1 else ""

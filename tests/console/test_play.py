@@ -71,6 +71,11 @@ async def test_two_writers_make_siblings_and_a_merge_keeps_every_item(nodes, kv)
         assert "they are concurrent" in " ".join((await press("v")).split())
         assert (await press("v", "m")).count("● milk,eggs [Sx, 1][Sy, ") == 3
         assert values(kv, page) == {b"milk,eggs"}
+        text = screen_text(page.app)
+        assert re.search(r"Ann .* read milk \| eggs, before Bob's merge", text)
+        assert re.search(r"Bob .* wrote milk,eggs *\n", text)
+        assert "before Bob's" not in await press("g", "a")
+        assert values(kv, page) == {b"milk,eggs,tea"}
         assert 0 < kv.fetch(page.cart.key).expires_at <= (time.time() + TTL_S + 5) * 1000
 
 
@@ -99,8 +104,11 @@ async def test_an_isolated_writer_reads_stale_and_writes_only_in_mode_eventual(n
         assert re.search(r"Ann .* current milk *\n Bob .* STALE no value, lacks milk", text)
         await press("w", "w", "b", "c", "b")
         assert [step.error is None for step in page.steps][-2:] == [True, False]
+        first = page.cart.key
+        text = await press("c", "c", "w", "a")
+        assert re.search(rf"Ann .* W=3 .*✓ hint for {bob} .*ok", text), "the last recipe"
         nodes.heal()
-        assert values(kv, page) == {b"milk", b"eggs"}
+        assert {each.value for each in kv.fetch(first, r="all").siblings} == {b"milk", b"eggs"}
 
 
 @awaited

@@ -63,6 +63,7 @@ class Cart:
         self._contexts: dict[str, str] = {}
         self._acknowledged: list[str] = []
         self._added = 0
+        self._succeeded: list[CartStep] = []
 
     def is_used_up(self, now_ms: int) -> bool:
         """Whether it is full, or so old that an expired item could soon pass for a stale read."""
@@ -71,6 +72,16 @@ class Cart:
     def seen_by(self, writer: str) -> tuple[str, ...]:
         """The items that a writer knows of."""
         return self._items.get(writer, ())
+
+    def basis(self, writer: str) -> tuple[CartStep | None, CartStep | None]:
+        """The request on which a writer's next write builds, and another's later write, if any."""
+        later = None
+        for step in reversed(self._succeeded):
+            if step.route.writer == writer:
+                return step, later
+            if later is None and step.verb != GET:
+                later = step
+        return None, later
 
     def add(self, client: Client, route: Route) -> list[CartStep]:
         """Write what the writer has seen, and one more item."""
@@ -96,7 +107,9 @@ class Cart:
         self._items[route.writer] = items
         self._contexts[route.writer] = found.context if found.found else ""
         missing = tuple(item for item in self._acknowledged if item not in items)
-        return [CartStep(route=route, verb=GET, values=values, story=found.story, missing=missing)]
+        step = CartStep(route=route, verb=GET, values=values, story=found.story, missing=missing)
+        self._succeeded.append(step)
+        return [step]
 
     def merge(self, client: Client, route: Route) -> list[CartStep]:
         """Read the key, and replace its siblings by their union, if it has any."""
@@ -127,4 +140,6 @@ class Cart:
             return CartStep(route=route, verb=verb, values=(value,), story=error.story, error=error)
         self._items[route.writer] = items
         self._contexts[route.writer] = written.context
-        return CartStep(route=route, verb=verb, values=(value,), story=written.story)
+        step = CartStep(route=route, verb=verb, values=(value,), story=written.story)
+        self._succeeded.append(step)
+        return step

@@ -16,7 +16,7 @@ from kvctl.console.actions import Action
 from kvctl.console.keymap import Key, bindings
 from kvctl.console.model.view import ClusterView, node_list
 from kvctl.console.page import Page
-from kvctl.console.text.events import LEVEL_TONES
+from kvctl.console.text.events import LEVEL_TONES, event_text
 from kvctl.console.text.figures import clock
 from kvctl.console.widgets.dialogs import TextDialog, fact_table
 from kvctl.console.widgets.pane import Text
@@ -31,7 +31,7 @@ SHOWN_MAX = 1_000
 FIELDS = TableFields[Happening](
     TableField("AT", lambda h: h.at_ms, toned(clock, "dim")),
     TableField("KIND", lambda h: (h.kind, "accent"), most=12),
-    TableField("EVENT", lambda h: (h.text, LEVEL_TONES.get(h.level, "plain")), flex=True),
+    TableField("EVENT", lambda h: (event_text(h), LEVEL_TONES.get(h.level, "plain")), flex=True),
     TableField(
         "SEEN BY",
         lambda h: (node_list(h.told_by), "dim"),

@@ -77,7 +77,7 @@ ACTS = (
         id="heal_one",
         keys="x",
         action="heal",
-        label="End it",
+        label="End fault",
         about="heal the fault under the cursor",
         show=True,
     ),

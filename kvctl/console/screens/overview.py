@@ -74,7 +74,7 @@ KEYS = (
         id="help_it",
         keys="x",
         action="heal",
-        label="End it",
+        label="Fix trouble",
         about="run the command that ends the trouble under the cursor",
         show=True,
     ),

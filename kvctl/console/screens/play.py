@@ -58,14 +58,17 @@ KEYS = (
     Key("versions", "v", "versions", "Versions", "show or hide the graph of the versions", True),
 )
 RECIPES = {
-    "siblings": "<ann_writes> and <bob_writes> write, <both_read> finds both values, <merge_cart> merges them",
+    "siblings": "<ann_writes> and <bob_writes> write, <both_read> finds both, "
+    "<merge_cart> merges them, <both_read> finds one",
     "stale read": "<isolate> isolates {marked}, <{other}_writes> writes, "
     "<change_r> until R is 1, <both_read> reads",
-    "AP or CP": "<isolate>, <change_w> until W is 1, <{own}_writes> is accepted; "
+    "AP or CP": "then <change_w> until W is 1, <{own}_writes> is accepted; "
     "<change_mode>, and <{own}_writes> is refused",
-    "sloppy quorum": "<kill_marked> kills an owner, <{other}_writes> leaves a hint, <heal_all> heals all",
+    "sloppy quorum": "then <change_mode> until eventual, <change_w> until W is N, "
+    "<{other}_writes> leaves a hint",
 }
-"""The ids of keys are in angle brackets."""
+"""Each begins where the one before it ends. The ids of keys are in angle brackets."""
+CLOCKS = "vector clocks: Sx is the first node to write, Sy the next"
 INTRODUCTION = (
     "Ann and Bob share a shopping cart under one key. Each adds an item to what they last saw of it. "
     "Every step is a real request, and the key expires after an hour."
@@ -295,8 +298,7 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
             (show(node), "bright"),
             (" (← → moves)" if is_marked else " (↑ ↓ marks)", "dim"),
             play.node_trouble(view, node),
-            ("  has seen ", "dim"),
-            ",".join(self.cart.seen_by(writer)) or "nothing",
+            *play.basis_line(*self.cart.basis(writer)),
         )
 
     def _show_replicas(self, view: ClusterView) -> None:
@@ -309,8 +311,8 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
             why = reasons(self.cart.key, details.sides, details.wall_ms, details.earlier)
             drawn = [r for r in why if r.topic in DRAWN or is_register(details.explained)]
             graph = [line for line in why_lines(drawn, versions.size.width) if line]
-        stamps = "ballots" if self._mode == STRONG else "vector clocks: [coordinator, counter]"
-        replicas.entitle(f"Replicas, with their {stamps}")
+        stamps = "ballots" if self._mode == STRONG else CLOCKS
+        replicas.entitle(f"Replicas and {stamps}")
         replicas.styles.height = (
             min(max(len(lines), len(self._owners)), self.size.height // 3)
             + replicas.styles.gutter.height
@@ -327,7 +329,7 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
         )
         recipes.display = not (self.board.state.readonly or is_crowded)
         names = {"marked": self._marked, "own": self._marked.lower(), "other": other.lower()}
-        recipes.entitle("Try this")
+        recipes.entitle("Try these in order")
         recipes.styles.height = len(RECIPES) + recipes.styles.gutter.height
         recipes.show(
             [

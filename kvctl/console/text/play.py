@@ -49,6 +49,17 @@ def node_trouble(view: ClusterView, node: str) -> Cell:
     return (" isolated", "bad") if is_alone else (f" side {row.side}", "dim")
 
 
+def basis_line(own: CartStep | None, later: CartStep | None) -> Line:
+    """What a writer last read or wrote, and the later write that it does not know."""
+    if own is None:
+        return ("  has seen ", "dim"), "nothing"
+    return (
+        ("  read " if own.verb == GET else "  wrote ", "dim"),
+        cut_middle(" | ".join(own.values), VALUE_CELLS) or "no value",
+        (f", before {later.route.writer}'s {later.verb}" if later else "", "warn"),
+    )
+
+
 def step_lines(step: CartStep, width: int) -> list[Line]:
     """A request, who answered it, and its outcome: on one line if that fits."""
     route = step.route

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kvctl.console.text.events import event_text
 from kvctl.facts.happenings import ERROR, INFO, WARNING, Filter, happening, happenings
 from kvctl.render.cluster import events_view
 from kvnode.protocol.messages import Event
@@ -174,3 +175,23 @@ def test_what_nodes_say_of_themselves_suits_several() -> None:
     (one,) = happenings([told("n1", "votes", text), told("n2", "votes", text)])
     assert (one.text, one.level) == ("ready to vote in all its partitions", INFO)
     assert one.told_by == ("n1", "n2")
+
+
+def test_the_sides_of_a_split_are_named_in_natural_order() -> None:
+    events = []
+    for node in ("n10", "n2", "n3"):
+        events.append(told(node, "liveness", "n1: suspect -> down"))
+        events.append(told("n1", "liveness", f"{node}: suspect -> down"))
+    texts = {fact.text for fact in happenings(events)}
+    assert texts == {"n1 lost sight of n2,n3,n10", "n2,n3,n10 lost sight of n1"}
+
+
+def test_the_console_names_a_network_partition_and_the_result_of_a_repair() -> None:
+    events = [
+        told("n1", "fault", "x1 partition is in force for 30 s"),
+        told("n1", "repair", "partition 7 with n5: 3 of 4 keys compared differed", 10),
+    ]
+    assert [event_text(fact) for fact in happenings(events)] == [
+        "x1 network partition is in force for 30 s",
+        "repaired 3 keys in partition 7 with n5",
+    ]
