@@ -37,6 +37,8 @@ OUTCOMES = {
 }
 """What happens at each question, the longest lab first. `*`, `N` and `F` have to be found out."""
 EVIDENCE = {
+    "diagnosis": r"What was wrong with (n\d)\?[\s\S]*(slow disk|bad link|stalled process): .*\1",
+    "gossip": "knew of at least [234] reporters",
     "clocks": r"the delete \S+ had not seen",
     "quorums": r'R=2: .*"15" from',
     "merkle": "roots differ +┃",
