@@ -5,13 +5,16 @@ Promises: it reads every key as an import would. Never: needs a cluster.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import math
+from collections import Counter
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
-from kvctl.client.errors import Invalid
-from kvctl.client.requests import key_bytes
+from kvctl.migrate.capacity import measure_key
 from kvctl.migrate.migration import about_key
-from kvctl.migrate.values import KeyValue, MigrationSource, Unreadable, elements
+from kvctl.migrate.origin import replicated_from
+from kvctl.migrate.values import KeyValue, MigrationSource, Unreadable
+from kvctl.output import show
 from kvnode import config
 from kvnode.fronts.redis.table import SPECS
 
@@ -19,6 +22,9 @@ if TYPE_CHECKING:
     from kvctl.migrate.server import RedisServer
 
 UP = "kvctl up --preset redis"
+NOTIFICATIONS = "keyspace notifications"
+CACHE_KEY_OVERHEAD = 200
+"""What a key counts in the budget of a cache beside its name and value, with a margin."""
 SENT_BY_IMPORT = ("hpttl",)
 """Commands that nodes lack, and that an earlier run may have sent."""
 
@@ -40,15 +46,60 @@ def missing_commands(server: RedisServer) -> tuple[dict[str, int], list[str]]:
     return of_applications, administrative
 
 
-def up_line(server: RedisServer) -> str:
-    """The command that starts a cluster for the clients of this server."""
-    return f"KVNODE_REDIS_CLUSTER_ENABLED=true {UP}" if server.is_cluster else UP
+def missing_features(server: RedisServer) -> tuple[dict[str, str], list[str]]:
+    """The features in use that have no command of their own, each with its sign; and what is unseen."""
+    features = {}
+    unseen = []
+    for primary in server.primaries:
+        events, channels = primary.pipeline(
+            [("CONFIG", "GET", "notify-keyspace-events"), ("PUBSUB", "CHANNELS", "__key*@*__:*")]
+        )
+        match events:
+            case [_, bytes(flags)]:
+                # Redis sends events only with a kind of channel and a class of events.
+                if set(flags) & set(b"KE") and set(flags) - set(b"KE"):
+                    features[NOTIFICATIONS] = f"notify-keyspace-events is {show(flags)}"
+            case _ if isinstance(channels, list) and channels:
+                features[NOTIFICATIONS] = "a client has subscribed to them"
+            case _:
+                unseen.append(f"whether {NOTIFICATIONS} are on: CONFIG GET does not tell this user")
+        if primary.info("clients").get("tracking_clients", "0") != "0":
+            features["client-side caching"] = "a client has CLIENT TRACKING on"
+    return features, list(dict.fromkeys(unseen))
 
 
-def evicts(server: RedisServer) -> bool:
-    """Whether the server is set up as a cache."""
-    memory = server.primaries[0].info("memory")
-    return memory.get("maxmemory", "0") != "0" and memory.get("maxmemory_policy") != "noeviction"
+def unseen_commands(server: RedisServer) -> list[str]:
+    """The commands of the application that these servers cannot tell."""
+    unseen = []
+    if primary := replicated_from(server):
+        unseen.append(f"the commands, clients and settings of the primary: run this on {primary}")
+    if any(each.about.get("connected_slaves", "0") != "0" for each in server.primaries):
+        unseen.append("the commands that clients send to its replicas")
+    if not server.totals("commandstats", "calls"):
+        unseen.append("the commands that it has served: INFO commandstats is empty")
+    elif server.version < (7,):
+        unseen.append("subcommands, such as those of CLIENT: Redis counts them from version 7 on")
+    return unseen
+
+
+def eviction(server: RedisServer) -> tuple[str, int]:
+    """The most protective policy among the primaries, and the sum of their memory limits."""
+    policies = []
+    total = 0
+    for primary in server.primaries:
+        memory = primary.info("memory")
+        limit = int(memory.get("maxmemory", "0"))
+        policies.append(memory.get("maxmemory_policy", "noeviction") if limit else "noeviction")
+        total += limit
+    return min(policies, key=lambda policy: policy.startswith("allkeys-")), total
+
+
+def up_line(server: RedisServer, caches: Mapping[int, int]) -> str:
+    """The command that starts a cluster for this server's clients. `caches`: database -> MB."""
+    line = f"KVNODE_REDIS_CLUSTER_ENABLED=true {UP}" if server.is_cluster else UP
+    for place, (db, budget) in enumerate(caches.items()):
+        line += f" && kvctl cache set {db} {budget}MB" if place else f" --cache {db}={budget}MB"
+    return line
 
 
 class DataAssessment:
@@ -60,6 +111,9 @@ class DataAssessment:
         self.left_out = 0
         self.largest_pair_bytes = 0
         """Of a key with its string, or with one element."""
+        self._cache_bytes: Counter[int] = Counter()
+        self._cache_problems: dict[int, str] = {}
+        """For each database, the first key that only an ordinary one can hold."""
 
     def leave_out(self, what: str) -> None:
         """Report and count something that an import would not copy."""
@@ -72,21 +126,43 @@ class DataAssessment:
             for value in source.read(keys):
                 self.keys += 1
                 tick(1)
-                problem = value.reason if isinstance(value, Unreadable) else self._problem(value)
-                if problem:
+                if problem := self._problem(source.db, value):
                     self.leave_out(about_key(source.db, value.key, problem))
 
-    def _problem(self, value: KeyValue) -> str:
-        try:
-            key_bytes(value.key)
-        except Invalid as error:
-            return error.message
-        sizes = (sum(map(len, element)) for part in value.parts() for element in elements(part))
-        size = len(value.key) + max(sizes, default=0)
-        limit = config.PAIR_BYTES_CEILING
-        if next(value.parts()).kind != "string":
-            limit -= config.PAGE_OVERHEAD_BYTES
-        if size > limit:
-            return f"it needs a pair of {size:,} bytes; the most is {limit:,}"
-        self.largest_pair_bytes = max(self.largest_pair_bytes, size)
+    def _problem(self, db: int, value: KeyValue | Unreadable) -> str:
+        if isinstance(value, Unreadable):
+            return value.reason
+        sizes = measure_key(value)
+        if problem := sizes.problem():
+            return problem
+        self.largest_pair_bytes = max(self.largest_pair_bytes, sizes.pair_bytes)
+        self._cache_bytes[db] += sizes.total_bytes + CACHE_KEY_OVERHEAD
+        if problem := sizes.cache_problem():
+            self._cache_problems.setdefault(db, about_key(db, value.key, problem))
         return value.loss
+
+    def advise_caches(self, server: RedisServer, chosen: Mapping[int, int]) -> dict[int, int]:
+        """Our databases that should be caches, with budgets in MB that hold all keys that were read."""
+        policy, maxmemory = eviction(server)
+        if policy.startswith("volatile-"):
+            self._report(
+                f"{policy} evicts only keys with a TTL, and a cache here evicts any key. "
+                "Use an ordinary database: its keys expire, and none is evicted"
+            )
+        if not policy.startswith("allkeys-"):
+            return {}
+        caches = {}
+        for db in list(self._cache_bytes) or list(chosen)[:1]:
+            if problem := self._cache_problems.get(db):
+                self._report(
+                    f"no cache is advised, so nothing will be evicted, because of {problem}"
+                )
+                continue
+            needed = self._cache_bytes[db] / config.CACHE_EVICT_SHARE
+            budget = max(maxmemory, needed, config.CACHE_BUDGET_BYTES_MIN)
+            caches[chosen[db]] = math.ceil(min(budget, config.CACHE_BUDGET_BYTES_MAX) / 1e6)
+        if caches:
+            self._report(
+                f"this Redis evicts any key ({policy}). Here only a cache does: see --cache"
+            )
+        return caches

@@ -18,13 +18,12 @@ from kvctl.output import show
 
 
 class MigrationCounts(Struct):
-    """The result, in the order of its columns."""
+    """The first columns of the result."""
 
     copied: int = 0
     left_out: int = 0
     equal: int = 0
     different: int = 0
-    only_in_target: int = 0
 
 
 def about_key(db: int, key: bytes, text: str) -> str:
@@ -44,6 +43,11 @@ class Migration:
         self._overwrite = overwrite
         self.counts = MigrationCounts()
         self.started = time.monotonic()
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether nothing was left out, and nothing differs."""
+        return not (self.counts.left_out or self.counts.different)
 
     def leave_out(self, what: str) -> None:
         """Report and count something that is not copied."""
@@ -102,9 +106,6 @@ class Migration:
                 else:
                     self.counts.equal += 1
             tick(len(wanted))
-        for keys in target.batches():
-            others = set(keys) - source.existing(keys)
-            self.counts.only_in_target += len(target.existing(list(others)))
 
     def _difference(
         self, original: Fingerprint | Unreadable, copy: Fingerprint | Unreadable | None

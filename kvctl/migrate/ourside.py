@@ -5,13 +5,16 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing
+from functools import cached_property
 from itertools import islice
 
 from kvctl.client.blocking import Client
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item
 from kvctl.client.operations import PASSING
-from kvctl.migrate.values import KeyValue, Unreadable
+from kvctl.facts.caches import caches_of
+from kvctl.migrate.capacity import measure_key
+from kvctl.migrate.values import DRAFT_KEY, KeyValue, Unreadable
 from kvctl.operate.copying import RETRY_PAUSES_S, CopiedValue, CopyWriter
 from kvctl.operate.parts import is_no_single_value, read_parts
 from kvnode.config import KEY_BYTES_MAX
@@ -36,7 +39,7 @@ class ClusterSide:
         items = self._client.scan(self._prefix, deleted=True)
         while batch := list(islice(items, READ_KEYS)):
             self._of_two_modes = {i.key for i in batch if i.register and len(i.siblings) > 1}
-            yield [item.key for item in batch]
+            yield [item.key for item in batch if not DRAFT_KEY.fullmatch(item.key)]
 
     def existing(self, keys: Sequence[bytes]) -> set[bytes]:
         return {key for key, _ in self._items(keys)}
@@ -64,15 +67,17 @@ class ClusterSide:
         with closing(parts):
             yield KeyValue(key, parts)
 
-    def _items(self, keys: Sequence[bytes]) -> Iterator[tuple[bytes, Item | None]]:
+    def _items(
+        self, keys: Sequence[bytes], mode: str | None = None
+    ) -> Iterator[tuple[bytes, Item | None]]:
         """The keys that have a value; None for one that must be read in parts."""
         for start in range(0, len(keys), READ_KEYS):
             batch = keys[start : start + READ_KEYS]
-            items = self._client.get_many(batch)
+            items = self._client.get_many(batch, mode=mode)
             for pause in RETRY_PAUSES_S:
                 if failed := [key for key in batch if isinstance(items[key], PASSING)]:
                     time.sleep(pause)
-                    items |= self._client.get_many(failed)
+                    items |= self._client.get_many(failed, mode=mode)
             for key in batch:
                 item = items[key]
                 if is_no_single_value(item):
@@ -91,3 +96,29 @@ class ClusterSide:
             if isinstance(error, PASSING):
                 raise error
         return {key: error.message for key, error in errors.items()}
+
+    @cached_property
+    def _is_cache(self) -> bool:
+        return self.db in caches_of(self._client.admin.status())
+
+    def denied(self, keys: Sequence[bytes]) -> set[bytes]:
+        absent = {key for key in keys if 0 < len(key) <= KEY_BYTES_MAX} - self.existing(keys)
+        # In the default mode, fallbacks that never had a key may answer for its owners.
+        strict = "strong" if self._is_cache else "quorum"
+        return absent - {key for key, _ in self._items(list(absent), strict)}
+
+    def storage_problem(self, value: KeyValue) -> str:
+        sizes = measure_key(value)
+        if self._is_cache:
+            return sizes.cache_problem()
+        return sizes.problem(self._client.admin.welcome().max_pair_bytes)
+
+    def never_copied(self, keys: Sequence[bytes]) -> dict[bytes, str]:
+        eventual = [
+            key for key, item in self._items(keys) if item is not None and not item.register
+        ]
+        return dict.fromkeys(eventual, "it has an eventual value, which no import writes")
+
+    def delete(self, keys: Sequence[bytes]) -> dict[bytes, str]:
+        results = self._client.delete_many(keys, mode="strong")
+        return {key: error.message for key in keys if isinstance(error := results[key], KvError)}

@@ -14,8 +14,8 @@ from redis import ResponseError
 
 from kvctl.client.errors import Refused
 from kvctl.client.items import Sibling
+from kvctl.migrate.primary import RedisCommand, RedisPrimary
 from kvctl.migrate.redisstreams import packed_id, pairs, read_groups, stream_state
-from kvctl.migrate.server import RedisCommand, RedisPrimary
 from kvctl.migrate.values import KeyValue, Unreadable, id_text
 from kvctl.operate.parts import PART_BYTES, PartSpool
 from kvnode.config import PAIR_BYTES_CEILING

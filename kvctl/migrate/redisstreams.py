@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from kvctl.migrate.server import RedisPrimary
+from kvctl.migrate.primary import RedisPrimary
 from kvctl.migrate.values import id_text
 from kvnode.protocol.redis.streams import (
     NO_ID,

@@ -16,8 +16,9 @@ from typing import Any
 from redis import ResponseError
 
 from kvctl.client.items import Sibling
+from kvctl.migrate.primary import RedisCommand, RedisPrimary
 from kvctl.migrate.redisreads import LENGTH
-from kvctl.migrate.server import RedisCommand, RedisPrimary, RedisServer
+from kvctl.migrate.server import RedisServer
 from kvctl.migrate.values import KeyValue, elements, id_text, stream_part
 from kvctl.operate.parts import DRAFT_MS, PART_BYTES
 from kvnode.protocol.redis.rdb.payload import REDIS_6, REDIS_7_0, REDIS_7_2, dump_stream
@@ -58,6 +59,7 @@ class RedisWrite:
         self._lengths: Counter[bytes] = Counter()
         self._last_replies: dict[bytes, Any] = {}
         self._refusals: dict[bytes, str] = {}
+        self._drafts: list[bytes] = []
 
     def run(self, values: Sequence[KeyValue]) -> dict[bytes, str]:
         """Write the keys. Returns the reasons of refusals."""
@@ -76,12 +78,17 @@ class RedisWrite:
         self._send()
         return self._refusals
 
+    def discard(self) -> None:
+        """Delete the temporary keys of a run whose connection has broken."""
+        list(self._primary.pipeline([("DEL", draft) for draft in self._drafts]))
+
     def _build(self, value: KeyValue) -> bytes:
         """Fill a temporary key, ask for its length, and return its name."""
         key = value.key
         draft = b"kvctl-export:" + secrets.token_hex(8).encode()
         if self._server.is_cluster:
             draft += b"{%d}" % _hash_tags()[hash_slot(key)]
+        self._drafts.append(draft)
         expire = ("PEXPIRE", draft, DRAFT_MS)
         if groups := self._groups_payload(value):
             self._queue(key, ("RESTORE", draft, DRAFT_MS, groups))
@@ -146,7 +153,7 @@ class RedisWrite:
 
     def _send(self) -> None:
         queued, self._queued = self._queued, []
-        replies = self._primary.pipeline([command for _, command in queued])
+        replies = self._primary.send_once([command for _, command in queued])
         for (key, _), reply in zip(queued, replies, strict=True):
             self._last_replies[key] = reply
             for each in reply if isinstance(reply, list) else [reply]:

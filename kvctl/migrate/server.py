@@ -1,7 +1,7 @@
 """A Redis server or a Redis Cluster, reached through the connections of redis-py.
 
-Promises: replies are those of RESP2, whatever version redis-py has. Never: puts the URL into a message,
-because it may hold a password.
+Promises: the name in a certificate is checked unless the URL says otherwise. Never: puts the URL into
+a message, because it may hold a password.
 """
 
 from __future__ import annotations
@@ -9,19 +9,18 @@ from __future__ import annotations
 import os
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, TypeAlias
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Any
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-import redis
-
 from kvctl.client.errors import Invalid, KvError, NoEndpoint, Refused
+from kvctl.migrate.primary import PASSWORD, RedisPrimary, server_changed
+from kvctl.migrate.redisstreams import pairs
 from kvnode.protocol.ring import SLOTS, hash_slot
 
-RedisCommand: TypeAlias = tuple[str | bytes | int, ...]
-PASSWORD = "KVCTL_REDIS_PASSWORD"  # noqa: S105 -- the name of a variable
 TLS_FILES = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
-CONNECT_S, REPLY_S = 10, 120
+ANY_NAME = "ssl_check_hostname=false"
 RELATIVE_EXPIRY_MS = 2_000
 """How inexact an expiry time may be that was computed from a time to live."""
 
@@ -30,7 +29,8 @@ def parse_url(url: str) -> tuple[dict[str, Any], int | None]:
     """The arguments of a connection, and the database if the URL names one. Raises `Invalid`."""
     malformed = Invalid(
         "the URL is not of the form redis://[USER@]HOST[:PORT][/DB], or the same with rediss://",
-        f"put a password into {PASSWORD}; only rediss:// takes options: {', '.join(TLS_FILES)}",
+        f"put a password into {PASSWORD}; only rediss:// takes options: {', '.join(TLS_FILES)}, "
+        f"and beside ssl_ca_certs {ANY_NAME}",
     )
     try:
         parts = urlsplit(url)
@@ -42,10 +42,15 @@ def parse_url(url: str) -> tuple[dict[str, Any], int | None]:
     if parts.scheme not in ("redis", "rediss") or not host or not path or parts.fragment:
         raise malformed
     options: dict[str, Any] = dict(parse_qsl(parts.query, keep_blank_values=True))
+    any_name = (
+        options.get("ssl_ca_certs") and options.get("ssl_check_hostname", "").lower() == "false"
+    )
+    if any_name:
+        del options["ssl_check_hostname"]
     if options.keys() - (TLS_FILES if parts.scheme == "rediss" else ()):
         raise malformed
     if parts.scheme == "rediss":
-        options["ssl_check_hostname"] = True
+        options["ssl_check_hostname"] = not any_name
     password = unquote(parts.password or "", errors="surrogateescape") or os.environ.get(PASSWORD)
     if parts.username and not password:
         raise Invalid("the URL names a user without a password", f"set {PASSWORD}")
@@ -58,57 +63,39 @@ def parse_url(url: str) -> tuple[dict[str, Any], int | None]:
     return options, int(path[1]) if path[1] else None
 
 
-class RedisPrimary:
-    """The connection to one server."""
+def _connect_member(node: list[Any], options: dict[str, Any]) -> RedisPrimary:
+    """Connect to a node of CLUSTER SLOTS. Its certificate may name a host in place of its address."""
+    address, port, *details = node
+    options = options | {"port": port}
+    try:
+        return RedisPrimary(options | {"host": address.decode() if address else options["host"]})
+    except NoEndpoint as error:
+        if not options.get("ssl_check_hostname") or not details:
+            raise
+        failure = error.message
+    node_id, *metadata = details
+    announced = pairs(metadata[0]).get(b"hostname", b"") if metadata else b""
+    for host in filter(None, (announced.decode(), options["host"])):
+        with suppress(NoEndpoint):
+            primary = RedisPrimary(options | {"host": host})
+            if primary.call("CLUSTER", "MYID") == node_id:
+                return primary
+            primary.close()
+    hint = "if its certificate has another name, set cluster-announce-hostname"
+    raise NoEndpoint(failure, f"{hint}, or add {ANY_NAME} beside ssl_ca_certs")
 
-    def __init__(self, options: dict[str, Any]) -> None:
-        self.address = f"{options['host']}:{options['port']}"
-        kind: Any = redis.SSLConnection if "ssl_check_hostname" in options else redis.Connection
-        self._password = options["password"]
-        self._connection = kind(
-            **options,
-            protocol=2,
-            encoding_errors="surrogateescape",
-            socket_connect_timeout=CONNECT_S,
-            socket_timeout=REPLY_S,
-        )
 
-    def pipeline(self, commands: Sequence[RedisCommand]) -> Iterator[Any]:
-        """Each reply as it arrives; a `ResponseError` for a refusal. Raises `KvError`."""
-        try:
-            self._connection.send_packed_command(self._connection.pack_commands(commands))
-            for _ in commands:
-                try:
-                    yield self._connection.read_response()
-                except redis.ResponseError as error:
-                    yield error
-        except redis.AuthenticationError:
-            text = f"Redis at {self.address} does not accept this user and password"
-            raise Refused(text, f"set {PASSWORD}") from None
-        except (redis.RedisError, OSError) as error:
-            reason = str(error).replace(self._password, "***") if self._password else error
-            raise NoEndpoint(f"Redis at {self.address} cannot be used: {reason}") from None
+def _slot_owners(ranges: list[Any]) -> list[Any]:
+    """Each range of CLUSTER SLOTS with the id of its primary."""
+    return sorted((low, high, node[2:3]) for low, high, node, *_ in ranges)
 
-    def call(self, *command: str | bytes | int) -> Any:
-        """The reply to one command. Raises `Refused`, or another `KvError`."""
-        (reply,) = self.pipeline([command])
-        if isinstance(reply, redis.ResponseError):
-            raise Refused(f"Redis at {self.address} refuses {command[0]!s}: {reply}")
-        return reply
 
-    def wall_ms(self) -> int:
-        """The time of its clock."""
-        seconds, micros = map(int, self.call("TIME"))
-        return seconds * 1000 + micros // 1000
-
-    def info(self, section: str) -> dict[str, str]:
-        """The fields of a section of INFO."""
-        lines = self.call("INFO", section).decode(errors="replace").splitlines()
-        return dict(line.split(":", 1) for line in lines if ":" in line)
-
-    def close(self) -> None:
-        """Disconnect."""
-        self._connection.disconnect()
+def _sentinel_refusal(sentinel: RedisPrimary) -> Refused:
+    rows = "\n".join(sentinel.info("sentinel").values())
+    watched = re.findall(r"name=([^,]+),.*address=([^,]+)", rows)
+    urls = ", ".join(f"{name} is at {address}" for name, address in watched)
+    text = f"{sentinel.address} is a Sentinel, which holds no keys"
+    return Refused(text, f"use the URL of the primary: {urls or 'this Sentinel watches none'}")
 
 
 class RedisServer:
@@ -118,27 +105,40 @@ class RedisServer:
         """Connect. Raises `KvError`."""
         options, self.url_db = parse_url(url)
         first = RedisPrimary(options)
-        about = first.info("server")
+        about = first.about
+        modes = about.get("redis_mode"), about.get("server_mode")
+        if "sentinel" in modes:
+            raise _sentinel_refusal(first)
         self.version = tuple(map(int, re.findall(r"\d+", about.get("redis_version", ""))))
-        self.is_cluster = "cluster" in (about.get("redis_mode"), about.get("server_mode"))
+        self.is_cluster = "cluster" in modes
         self.primaries = [first]
         self._owners = dict.fromkeys(range(SLOTS), first)
-        self._selected = 0
+        self._ranges: list[Any] = []
         if self.is_cluster:
-            self._find_primaries(first.call("CLUSTER", "SLOTS"), options)
+            self._ranges = first.call("CLUSTER", "SLOTS")
             first.close()
+            self._find_primaries(options)
 
-    def _find_primaries(self, ranges: list[Any], options: dict[str, Any]) -> None:
+    def _find_primaries(self, options: dict[str, Any]) -> None:
         found: dict[tuple[bytes, int], RedisPrimary] = {}
         self._owners = {}
-        for low, high, (host, port, *_), *_ in ranges:
-            if (host, port) not in found:
-                address = {"host": host.decode() if host else options["host"], "port": port}
-                found[host, port] = RedisPrimary(options | address)
-            self._owners |= dict.fromkeys(range(low, high + 1), found[host, port])
+        for low, high, node, *_ in self._ranges:
+            address = node[0], node[1]
+            if address not in found:
+                found[address] = _connect_member(node, options)
+            self._owners |= dict.fromkeys(range(low, high + 1), found[address])
         if len(self._owners) < SLOTS:
             raise KvError(f"the Redis Cluster serves only {len(self._owners)} of {SLOTS} slots")
         self.primaries = list(found.values())
+
+    def require_unchanged(self) -> None:
+        """Raise `Invalid` if a server has restarted or changed its role, or slots have moved."""
+        for primary in self.primaries:
+            primary.require_unchanged()
+        if self.is_cluster:
+            ranges = self.primaries[0].call("CLUSTER", "SLOTS")
+            if _slot_owners(ranges) != _slot_owners(self._ranges):
+                raise server_changed("slots of the Redis Cluster have moved meanwhile")
 
     @property
     def tolerance_ms(self) -> int:
@@ -147,10 +147,8 @@ class RedisServer:
 
     def select(self, db: int) -> None:
         """Use this database from now on. Raises `Refused` if there is none."""
-        if db != self._selected:
-            for primary in self.primaries:
-                primary.call("SELECT", db)
-            self._selected = db
+        for primary in self.primaries:
+            primary.select(db)
 
     def by_primary(self, keys: Iterable[bytes]) -> dict[RedisPrimary, list[bytes]]:
         """The keys that each primary serves."""

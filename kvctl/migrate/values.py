@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Iterator, Sequence
 from hashlib import blake2b
@@ -11,6 +12,9 @@ from kvctl.client.items import Sibling
 from kvctl.operate.parts import PartSpool
 from kvnode.protocol.redis.kinds import pack_collection
 from kvnode.protocol.redis.streams import StreamPart
+
+DRAFT_KEY = re.compile(rb"kvctl-(import:[0-9a-f]{16}:\d+|export:[0-9a-f]{16}(\{\d+\})?)")
+"""The temporary key of a copy that is running or was interrupted. It expires, and is no data."""
 
 
 class Fingerprint(NamedTuple):
@@ -140,7 +144,19 @@ class MigrationSource(Protocol):
 
 
 class MigrationSide(MigrationSource, Protocol):
-    """One that can be the target, too."""
+    """A live database, which can be the target too."""
 
     def write(self, values: Sequence[KeyValue]) -> dict[bytes, str]:
         """Write each key whole or not at all. Returns the reasons of refusals."""
+
+    def denied(self, keys: Sequence[bytes]) -> set[bytes]:
+        """Those of the keys of which it answers that they have no value. An error is no such answer."""
+
+    def storage_problem(self, value: KeyValue) -> str:
+        """Why this key of the other side cannot be held here; empty if it can."""
+
+    def never_copied(self, keys: Sequence[bytes]) -> dict[bytes, str]:
+        """Those of its keys that no move can have written, each with the reason."""
+
+    def delete(self, keys: Sequence[bytes]) -> dict[bytes, str]:
+        """Delete keys. Returns the reasons of failures."""

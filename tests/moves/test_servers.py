@@ -78,6 +78,35 @@ def test_everything_comes_in_and_goes_back_as_it_was(server, run, ours, way) -> 
     assert contents(server.url, exact=exact) == before
 
 
+def test_deletions_survive_a_rehearsal_the_final_import_and_the_way_back(server, run, ours) -> None:
+    theirs = server.client
+    exact = server.knows("PEXPIRETIME")
+    theirs.mset({"session:ann": 1, "session:bob": 1, "balance": 100})
+    theirs.rpush("queue:mail", *range(50))
+    theirs.xadd("trial", {"a": 1})
+    theirs.zadd("scores", {b"%0500d" % n: n % 7 for n in range(2_200)})
+    assert run("import", server.url).code == 0
+
+    theirs.delete("session:bob", "trial")
+    theirs.set("balance", 7)
+    final = run("import", server.url, "--delete-extra", "--yes")
+    assert (final.code, final.json["deleted"]) == (0, 2), final.errors
+    assert contents(ours, exact=exact) == contents(server.url, exact=exact)
+
+    with connect(ours) as client:
+        client.lpop("queue:mail", 50)
+        client.delete("session:ann")
+        client.zpopmin("scores", 3)
+        client.hset("user:1", "name", "ann")
+    back = "export", "--to", server.url, "--overwrite"
+    ran = run(*back)
+    assert ran.code == 9 and "'queue:mail'" in ran.errors and "'session:ann'" in ran.errors
+    ran = run(*back, "--delete-extra", "--yes")
+    assert (ran.code, ran.json["deleted"], ran.json["only_in_target"]) == (0, 2, 0), ran.errors
+    assert sorted(theirs.keys("*")) == [b"balance", b"scores", b"user:1"]
+    assert contents(ours, exact=exact) == contents(server.url, exact=exact)
+
+
 def test_each_side_restores_what_the_other_dumps(server, ours) -> None:
     theirs = server.client
     fill(theirs)

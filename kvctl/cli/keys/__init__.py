@@ -17,6 +17,7 @@ said on stderr, with the key.
     transfer.py      export and import
     redismove.py     both with the URL of a Redis; `figures.py` prints the summary
     rdbimport.py     the import of an RDB file; `migrating.py` has what it shares with that of a URL
+    moveflags.py     the flags that only those two take
     tablemove.py     both with --table; `itemfiles.py` has the files of a DynamoDB export
     exportfile.py    what an export holds, and its file with header and trailer
     exportline.py    the fields of one key in an export, or in any file that is imported

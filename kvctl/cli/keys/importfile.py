@@ -52,6 +52,9 @@ _BY_COLUMNS = re.compile(
     re.VERBOSE,
 )
 """How the forms of pandas' `to_json` begin that have no object for each row."""
+_DYNAMODB_SCAN = re.compile(
+    r"""\{\s*("(Count|ScannedCount|ConsumedCapacity)"\s*:\s*\w+\s*,\s*)*"Items"\s*:\s*\["""
+)
 _RDB = re.compile(rb"REDIS00\d\d|VALKEY\d{3}[\xf0-\xff]")
 _FOREIGN = (
     (r"\*\d+\s+\$\d+\s", "Redis' protocol (RESP)", "redis-cli -p PORT --pipe < FILE"),
@@ -122,9 +125,19 @@ def unpacked(file: IO[bytes]) -> Iterator[Callable[[int], bytes]]:
 def text_lines(file: IO[bytes]) -> Lines:
     """The lines of a file that are not empty, unpacked and decoded as above. Raises `Invalid`."""
     with _opened(file) as source:
+        _refuse_dynamodb_scan(source.text().read(PIECE_CHARS))
         for number, line in _lines(source.text(last=True)):
             if line := line.strip(_SPACE):
                 yield number, line
+
+
+def _refuse_dynamodb_scan(start: str) -> None:
+    if _DYNAMODB_SCAN.match(start.lstrip(_SPACE)):
+        raise Invalid(
+            "this is the output of aws dynamodb scan, which is only a part of its table if it has "
+            "a NextToken or a LastEvaluatedKey",
+            "jq -c '.Items[] | {Item: .}' FILE | kvctl import - --table NAME",
+        )
 
 
 @contextmanager
@@ -152,6 +165,7 @@ def _form(
         note("the file is empty")
         return json_lines, False
     if _JSON.match(texts[0]):
+        _refuse_dynamodb_scan("".join(texts))
         if _BY_COLUMNS.match("".join(texts)):
             raise Invalid("this JSON is a table by columns or by index", exportline.BY_RECORDS)
         if all(re.match(r'\{\s*"Item"\s*:\s*\{', text) for text in texts):

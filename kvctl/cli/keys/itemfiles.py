@@ -55,7 +55,7 @@ def lines_in(path: Path) -> Iterator[tuple[int, str]]:
         try:
             yield from text_lines(file)
         except Invalid as error:
-            raise Invalid(f"{path}: {error.message}", FORMAT) from None
+            raise Invalid(f"{path}: {error.message}", error.hint or FORMAT) from None
 
 
 def checked_files(path: Path) -> dict[Path, int]:

@@ -7,31 +7,39 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import closing
+from pathlib import Path
 
-from kvctl.cli.keys.migrating import migrate, require_complete, show_assessment
+from kvctl.cli.keys.migrating import IMPORT_SCHEMA, MoveRun, show_assessment
+from kvctl.cli.keys.moveflags import MoveFlags
 from kvctl.cli.keys.progressbar import progress_bar
 from kvctl.cli.line.command import Ctl
 from kvctl.client.errors import Invalid
 from kvctl.migrate.assessment import UP, DataAssessment
 from kvctl.migrate.migration import Migration
+from kvctl.migrate.origin import describe_snapshot, require_current_snapshot
 from kvctl.migrate.ourside import ClusterSide
 from kvctl.migrate.rdbside import RdbKeys, RdbSide
 from kvctl.output import tally
 from kvnode.config import DATABASES
 
 
-def import_rdb(ctl: Ctl, read: Callable[[int], bytes], *, dry_run: bool) -> None:
+def import_rdb(
+    ctl: Ctl, read: Callable[[int], bytes], path: Path, flags: MoveFlags, *, dry_run: bool
+) -> None:
     """Copy the keys of a file into the cluster and compare, or say whether that would work."""
     client = None if dry_run else ctl.client()
     migration = Migration(ctl.note, 0, overwrite=True)
     with closing(RdbKeys(read)) as keys:
         _load(ctl, keys)
+        if not flags.allow_stale:
+            require_current_snapshot(keys.snapshot.about, path)
         if client is None:
             return _assess(ctl, keys)
         chosen = _to_import(ctl, keys, migration.leave_out)
         sides = [(RdbSide(keys, db), ClusterSide(client.database(to))) for db, to in chosen.items()]
-        migrate(ctl, "import.redis", migration, sides, sum(keys.counts[db] for db in chosen))
-    return require_complete(migration, "remove the causes, and import again")
+        run = MoveRun(ctl, IMPORT_SCHEMA, migration, flags)
+        run.from_file(sides, sum(keys.counts[db] for db in chosen))
+    return run.require_complete("remove the causes, and import again")
 
 
 def _load(ctl: Ctl, keys: RdbKeys) -> None:
@@ -41,6 +49,7 @@ def _load(ctl: Ctl, keys: RdbKeys) -> None:
     except Invalid as error:
         error.message += " (nothing was written)"
         raise
+    ctl.note(f"reading {describe_snapshot(keys.snapshot.about)}")
     if not keys.snapshot.has_checksum:
         ctl.note("the file has no checksum, so damage inside a value cannot be noticed")
     if keys.snapshot.has_module_data:
@@ -54,8 +63,10 @@ def _assess(ctl: Ctl, keys: RdbKeys) -> None:
     with progress_bar("read", keys.counts.total()) as tick:
         for db in _to_import(ctl, keys, data.leave_out):
             data.read(RdbSide(keys, db), tick)
-    ctl.note("a file does not tell which commands the application sends: a dry run on its URL does")
-    show_assessment(ctl, data, [], UP)
+    unseen = (
+        "commands, features and eviction, which a file does not tell: a dry run on its URL does"
+    )
+    show_assessment(ctl, data, UP, unseen=[unseen])
 
 
 def _to_import(ctl: Ctl, keys: RdbKeys, leave_out: Callable[[str], None]) -> dict[int, int]:

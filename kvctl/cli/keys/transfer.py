@@ -15,17 +15,20 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from importlib.util import find_spec
+from operator import itemgetter
+from pathlib import Path
 from typing import IO, TYPE_CHECKING, Annotated
 
 import typer
 
+from kvctl.cli.keys.moveflags import AllowStale, DeleteExtra, KeepExtra, MoveFlags
 from kvctl.cli.keys.options import Prefix
 from kvctl.cli.keys.progressbar import expected_keys, progress_bar
-from kvctl.cli.line.command import Ctl, command
+from kvctl.cli.line.command import Ctl, Yes, command
 from kvctl.cli.line.words import Usage
 from kvctl.client.blocking import scan_keys
 from kvctl.client.errors import Invalid, KvError
-from kvctl.effects import Changes, Reads
+from kvctl.effects import Destroys, Parameters, Reads
 from kvctl.output import (
     Object,
     Stream,
@@ -53,10 +56,16 @@ TableName = Annotated[
 
 def register(app: typer.Typer) -> None:
     """Add these commands."""
-    command(app, Changes(host=True), "import")(import_)
+    effect = Destroys(question=_import_question, loses_data=itemgetter("delete_extra"), host=True)
+    command(app, effect, "import")(import_)
     command(app, Reads(host=lambda given: given["file"] is not None or given["to"] is not None))(
         export
     )
+
+
+def _import_question(given: Parameters) -> str:
+    deletion = ", and DELETE the keys that the source lacks" if given["delete_extra"] else ""
+    return f"Import keys, replacing those of the same names{deletion}."
 
 
 def export(
@@ -86,6 +95,9 @@ def export(
         bool, typer.Option("--overwrite", help="With --to: replace keys that Redis has already.")
     ] = False,
     table: TableName = None,
+    keep_extra: KeepExtra = False,
+    delete_extra: DeleteExtra = False,
+    yes: Yes = False,
 ) -> None:
     """Write keys and values as JSON Lines, for `kvctl import`.
 
@@ -97,6 +109,12 @@ def export(
         raise Usage("--file needs the name of a file")
     if overwrite and to is None:
         raise Usage("--overwrite needs --to")
+    if keep_extra and to is None:
+        raise Usage("--keep-extra needs --to")
+    if delete_extra and not overwrite:
+        raise Usage("--delete-extra needs --to and --overwrite")
+    flags = MoveFlags(keep_extra, delete_extra, yes)
+    flags.check()
     if table is not None:
         from kvctl.cli.keys.tablemove import export_items
 
@@ -110,7 +128,7 @@ def export(
     require_redis_py()
     from kvctl.cli.keys.redismove import export_redis
 
-    return export_redis(ctl, to, ctl.prefix(prefix), overwrite=overwrite)
+    return export_redis(ctl, to, ctl.prefix(prefix), flags, overwrite=overwrite)
 
 
 def require_redis_py() -> None:
@@ -201,6 +219,10 @@ def import_(
         bool, typer.Option("--dry-run", help="Read every line, report bad ones, write nothing.")
     ] = False,
     table: TableName = None,
+    keep_extra: KeepExtra = False,
+    delete_extra: DeleteExtra = False,
+    allow_stale: AllowStale = False,
+    yes: Yes = False,
 ) -> None:
     """Load keys from an export, JSON, CSV, TSV, an RDB file, or Redis.
 
@@ -210,37 +232,49 @@ def import_(
     --dry-run says whether the application can move.
     """
     is_url = file.lower().startswith(("redis://", "rediss://"))
+    flags = MoveFlags(keep_extra, delete_extra, yes, allow_stale)
+    flags.check()
+    if delete_extra and not is_url:
+        raise Usage("--delete-extra needs a Redis URL: a file may hold only a part of the keys")
+    if delete_extra and dry_run:
+        raise Usage(
+            "--dry-run does not read the cluster; --delete-extra names its keys, and then asks"
+        )
     if table is not None:
         from kvctl.cli.keys.tablemove import import_items
 
         if is_url or not file or begin != 1:
             raise Usage("--table takes a file or a folder, without --from")
+        flags.refuse_without_redis()
         return import_items(ctl, file, table, dry_run=dry_run)
     if not is_url:
-        return import_file(ctl, file, begin, dry_run=dry_run)
+        return import_file(ctl, file, begin, flags, dry_run=dry_run)
     if begin != 1:
         raise Usage("--from is for files: an import from Redis can simply be run again")
     require_redis_py()
     from kvctl.cli.keys.redismove import assess_redis, import_redis
 
-    return assess_redis(ctl, file) if dry_run else import_redis(ctl, file)
+    return assess_redis(ctl, file, flags) if dry_run else import_redis(ctl, file, flags)
 
 
-def import_file(ctl: Ctl, file: str, begin: int, *, dry_run: bool) -> None:
+def import_file(ctl: Ctl, file: str, begin: int, flags: MoveFlags, *, dry_run: bool) -> None:
     """Write the keys of a file of any form."""
     from kvctl.cli.keys.importfile import is_rdb, unpacked
+    from kvctl.migrate.origin import refuse_append_only
 
+    refuse_append_only(Path(file))
     if not dry_run:
         ctl.client()  # a missing cluster is reported before any input is awaited
     with nullcontext(sys.stdin.buffer) if file == "-" else open(file, "rb") as source:
         if not is_rdb(source):
+            flags.refuse_without_redis()
             return import_lines(ctl, source, file, begin, dry_run=dry_run)
         if begin != 1:
             raise Usage("--from is for lines: the import of an RDB file can simply be run again")
         from kvctl.cli.keys.rdbimport import import_rdb
 
         with unpacked(source) as read:
-            return import_rdb(ctl, read, dry_run=dry_run)
+            return import_rdb(ctl, read, Path(file), flags, dry_run=dry_run)
 
 
 def import_lines(ctl: Ctl, source: IO[bytes], file: str, begin: int, *, dry_run: bool) -> None:

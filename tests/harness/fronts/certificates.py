@@ -22,8 +22,10 @@ class Certificate(NamedTuple):
     key: str
 
 
-def certificate(folder: Path, name: str, issuer: Certificate | None = None) -> Certificate:
-    """A certificate for 127.0.0.1, signed by itself or by the issuer."""
+def certificate(
+    folder: Path, name: str, issuer: Certificate | None = None, subject: str = "IP:127.0.0.1"
+) -> Certificate:
+    """A certificate for an address or a host, signed by itself or by the issuer."""
     made = Certificate(str(folder / f"{name}.crt"), str(folder / f"{name}.pem"))
     flags = [
         "req",
@@ -36,7 +38,7 @@ def certificate(folder: Path, name: str, issuer: Certificate | None = None) -> C
         "-days",
         "90",
     ]
-    flags += ["-subj", f"/CN={name}", "-addext", "subjectAltName=IP:127.0.0.1"]
+    flags += ["-subj", f"/CN={name}", "-addext", f"subjectAltName={subject}"]
     flags += ["-CA", issuer.cert, "-CAkey", issuer.key] if issuer else []
     subprocess.run(
         ["openssl", *flags, "-out", made.cert, "-keyout", made.key], check=True, capture_output=True

@@ -25,6 +25,12 @@ HEADER = re.compile(rb"(?:REDIS0|VALKEY)(\d{3})")
 HEADER_BYTES = 9
 FUNCTIONS = "the libraries of FUNCTION LOAD"
 _CHECKSUM_VERSION = 5
+_ABOUT = {
+    b"redis-ver": re.compile(rb"[\w.-]{1,32}"),
+    b"valkey-ver": re.compile(rb"[\w.-]{1,32}"),
+    b"ctime": re.compile(rb"\d{1,11}"),
+    b"aof-base": re.compile(rb"[01]"),
+}
 _END_MARK = re.compile(rb"([0-9a-f]{40})?")
 """What `redis-cli --rdb -` leaves behind a snapshot."""
 
@@ -74,6 +80,8 @@ class RdbSnapshot:
         """Whether a module has saved something apart from keys, such as the definition of an index."""
         self.left_out: set[str] = set()
         """What else it has beside keys."""
+        self.about: dict[str, str] = {}
+        """What it says of itself before its first key: the well-formed fields of `_ABOUT`."""
 
     def _summed(self, count: int) -> bytes:
         data = self._read(count)
@@ -110,8 +118,9 @@ class RdbSnapshot:
         reader = self._reader
         match code:
             case RdbOpcode.AUX:
-                reader.string()
-                reader.string()
+                name, value = reader.string(), reader.string()
+                if name in _ABOUT and _ABOUT[name].fullmatch(value):
+                    self.about[name.decode()] = value.decode()
             case RdbOpcode.FREQUENCY:
                 reader.byte()
             case RdbOpcode.FUNCTION:
