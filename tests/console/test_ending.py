@@ -220,7 +220,7 @@ def test_no_reader_of_the_terminal_outlives_the_console() -> None:
     driver = SimpleNamespace(exit_event=threading.Event())
     before = signal.getsignal(signal.SIGCONT)
     app = SimpleNamespace(_driver=driver, crash=None, return_code=0)
-    app.run = lambda: signal.signal(signal.SIGCONT, lambda *_: driver.exit_event.clear())
+    app.run = lambda **_: signal.signal(signal.SIGCONT, lambda *_: driver.exit_event.clear())
     assert run_console(app) == 0
     assert signal.getsignal(signal.SIGCONT) is before
     assert driver.exit_event.is_set()

@@ -19,6 +19,8 @@ NOT_DRAWN = {
     "tests/manual/test_examples.py": "CI runs all of them",
     "test_the_elements_of_one_command": "it takes minutes",
     "test_the_keys_and_values_of_one_transaction": "it takes a minute",
+    "test_the_keys_of_the_largest_multi": "it takes a minute",
+    "tests/live/test_crowds.py": "each case takes a minute",
     "test_the_seeds_of_the_day_break_no_promise": "the day decides its result, and not the commit",
     "test_tombstones_and_expired_values_leave_every_disk": "it waits for two minutes",
     "test_a_story_keeps_its_claims[tour]": "it takes minutes",

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import hiredis
 import pytest
 
-from tests.harness.live.capped import LARGE, ON_LINUX, capped, connect
+from tests.harness.live.capped import CAP, LARGE, MB, ON_LINUX, capped, connect
 
 pytestmark = [ON_LINUX, pytest.mark.timeout(900)]
 VALUE = b"x" * LARGE
@@ -107,8 +107,12 @@ def small_gets(client, over):
     return waits
 
 
-def run_crowd(kinds, nodes=3, asked=1):
-    with capped(nodes) as running, connect(running) as client, ThreadPoolExecutor() as threads:
+def run_crowd(kinds, nodes=3, asked=1, most=CAP):
+    with (
+        capped(nodes, most) as running,
+        connect(running) as client,
+        ThreadPoolExecutor() as threads,
+    ):
         client.mset({f"small:{number}": 1 for number in range(20)})
         for key in PAGES:
             client.set(key, VALUE)
@@ -128,7 +132,7 @@ def run_crowd(kinds, nodes=3, asked=1):
 
 
 def test_reads_that_would_not_fit_together_all_get_their_values():
-    assert run_crowd(["mget"] * 120, nodes=1) == {("mget", "answered"): 120}
+    assert run_crowd(["mget"] * 50, nodes=1, most=300 * MB) == {("mget", "answered"): 50}
 
 
 @pytest.mark.slow

@@ -22,7 +22,7 @@ SECONDS_MAX = 100 * 365 * 86400
 _PART = r"(\d+(?:\.\d+)?) ?(ms|s|m|h|d)"
 _TIME = re.compile(rf"(?:{_PART} ?){{1,5}}")
 _THOUSANDS = re.compile(r"^[1-9]\d{0,2}(?:,\d{3})+(?!\d)")
-_CLOCK = re.compile(r"\d\d:\d\d(?::\d\d(?:\.\d+)?)?Z?")
+_CLOCK = re.compile(r"\d\d:\d\d(?:Z|:\d\d(?:\.\d+)?Z?)")  # a bare 14:05 may be meant as local time
 
 
 class Usage(KvError):

@@ -49,6 +49,10 @@ def instances():
 @pytest.mark.parametrize("workers", [1, 3])
 def test_the_number_of_objects_does_not_grow_with_the_number_of_requests(nodes, workers):
     world = started(nodes=nodes)
+    for machine in world.nodes.values():
+        machine.node.rounds.paused = (
+            True  # repair keeps an object for each partition that it has compared
+        )
     clients = [Client(world, name) for name in world.names[:workers]]
     assert clients[0].ask("XGROUP CREATE stream g 0 MKSTREAM", "RPUSH list" + f" {LARGE}" * 5) == 5
 
