@@ -77,7 +77,7 @@ ACTS = (
         id="heal_one",
         keys="x",
         action="heal",
-        label="End fault",
+        label="Fix trouble",
         about="heal the fault under the cursor",
         show=True,
     ),
