@@ -98,7 +98,7 @@ INTENT_RENEW_MS, RENEWED_KEYS_MIN = 200, 128
 """How often a transaction with so many keys and pages tells in its first key that it is still under way."""
 
 RENEWAL_MS_MAX = 5_000
-"""A renewal lasts for half the age of its transaction: at least `INTENT_WAIT_MS`, and at most so long."""
+"""A transaction of several windows is renewed for half its age: at least `INTENT_WAIT_MS`, and at most so long."""
 
 STAGED_WAIT_MS = 50
 """The same wait for a staged intent. To settle it early aborts nothing that all owners have."""

@@ -30,6 +30,8 @@ IS_COMMITTED, IS_ABORTED, WAS_COMMITTED, NEVER_COMMITTED, FORGOTTEN = range(5)
 """How the reply of `DECIDE` begins. With the first two the intent is there, and the other keys follow."""
 RENEW, UNLESS_RENEWED = b"tx:renew", b"unless renewed"
 """Gives the intent of a first key more time; and the argument of an `ABORT` that spares it then."""
+BY_AGE = b"by age"
+"""The argument of a `RENEW` that waits behind large writes, and so has to last longer."""
 ENDINGS = frozenset((COMMIT, ABORT, RELEASE, DECIDE, RESOLVE, RENEW))
 """The writes that wait for no intent."""
 INTENT_WRITES = ENDINGS | {HOLD}

@@ -37,6 +37,7 @@ from kvnode.core.registers.staged import decision, released
 from kvnode.protocol.redis.kinds import HEAD_KINDS
 from kvnode.protocol.requests import Put
 from kvnode.protocol.transactions import (
+    BY_AGE,
     COMMIT,
     DECIDE,
     DONE,
@@ -105,7 +106,8 @@ def intent_effect(
     elif held.committed:
         reply = held.others
     elif ask.function == RENEW:
-        new = replace(old, intent=replace(held, until=wall + _renewal_ms(held, wall), renewed=True))
+        lasts = _renewal_ms(held, wall) if BY_AGE in ask.args else config.INTENT_WAIT_MS
+        new = replace(old, intent=replace(held, until=wall + lasts, renewed=True))
     elif UNLESS_RENEWED in ask.args and _is_renewed(held, wall):
         reply = None
     elif ask.function != COMMIT:

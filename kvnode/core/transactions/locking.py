@@ -38,6 +38,7 @@ from kvnode.core.transactions.sizes import windows
 from kvnode.protocol.messages import Error, Failed, Put, Written
 from kvnode.protocol.transactions import (
     ABORT,
+    BY_AGE,
     COMMIT,
     DONE,
     HOLD,
@@ -188,7 +189,8 @@ class Attempt:
             yield tasks.sleep(config.INTENT_RENEW_MS)
             if not self.under_way:
                 return
-            yield [self.writes.put(self.first, RENEW)]
+            args = (BY_AGE,) if self.windows else ()
+            yield [self.writes.put(self.first, RENEW, *args)]
 
     def missing(self, wanted: Wanted) -> Wanted:
         """The holds that come next. Without any, a commit would write just what is wanted."""
