@@ -14,7 +14,7 @@ from kvctl.migrate.capacity import measure_key
 from kvctl.migrate.migration import about_key
 from kvctl.migrate.origin import replicated_from
 from kvctl.migrate.values import KeyValue, MigrationSource, Unreadable
-from kvctl.output import show
+from kvctl.output import show, suggest
 from kvnode import config
 from kvnode.fronts.redis.table import SPECS
 
@@ -98,7 +98,10 @@ def up_line(server: RedisServer, caches: Mapping[int, int]) -> str:
     """The command that starts a cluster for this server's clients. `caches`: database -> MB."""
     line = f"KVNODE_REDIS_CLUSTER_ENABLED=true {UP}" if server.is_cluster else UP
     for place, (db, budget) in enumerate(caches.items()):
-        line += f" && kvctl cache set {db} {budget}MB" if place else f" --cache {db}={budget}MB"
+        if place:
+            line += " && " + suggest("kvctl cache set {} {}", db, f"{budget}MB")
+        else:
+            line += f" --cache {db}={budget}MB"
     return line
 
 
