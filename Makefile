@@ -158,7 +158,7 @@ bench-peers bench-nodes bench-commands bench-release bench-pipelines bench-stead
 bench-joins bench-starts bench-backup bench-moving bench-large bench-estimates bench-beyond-memory bench-engines bench-growth: bench-%: setup
 	$(BENCH) $* $(FOR)
 
-bench-applications bench-diagnose bench-faults bench-hedges bench-console bench-failures bench-healing bench-overload bench-plans bench-reshape: bench-%: setup
+bench-applications bench-busiest bench-diagnose bench-faults bench-hedges bench-console bench-failures bench-healing bench-overload bench-plans bench-reshape: bench-%: setup
 	$(BENCH) $* $(FOR)
 
 # These compare with moto and dynalite, and need npm.

@@ -9,6 +9,7 @@
     generator.py runs `load.c`, the load generator
     counted.py   the workloads of `counts.py`. `lockstep.py` runs them on nodes in one process,
                  `marks.c` talks to valgrind, and `series.py` counts hops and syncs
+    model.py     gives each of those nodes a core of its own, for `scaleout.py`
     jobs.py      the workloads of `applications.py`
     faults/      clients beside a slow, dead or distant node
     large/       benchmarks with gigabytes of data

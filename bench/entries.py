@@ -68,6 +68,8 @@ ENTRIES = {
     "collections": Entry("bench.large_collections", "cpu", "Large collections"),
     "collection-memory": Entry("bench.collection_memory", "cpu", "Memory with a large collection"),
     "costs": Entry("bench.costs", "cpu", "CPU time by component"),
+    "busiest": Entry("bench.busiest", "cpu", "Grown and idle clusters, compared with another version",
+                     make="bench-busiest FOR=CHECKOUT"),
     "release": Entry("bench.rates release", "cpu", "Compared with another version",
                      make="bench-rates FOR=CHECKOUT"),
 

@@ -7,7 +7,7 @@
  *   load PROTOCOL WARM_MS CONNECTIONS SECONDS KEYS BATCH REPLIES FILL HELLO ADDRESS... < REQUEST
  *
  * PROTOCOL is resp, memcached or http. The first WARM_MS do not count. REQUEST is what one operation sends, with the twelve characters `@@@@@@@@@@@@` where the number of a
- * key belongs, and twelve `#` for a number that no other request has. REPLIES is how many replies an operation has (SET and WAIT have two). FILL is 1 to write
+ * key belongs, twelve `%` for each further random key, and twelve `#` for a number that no other request has. REPLIES is how many replies an operation has (SET and WAIT have two). FILL is 1 to write
  * each key once, and to end then. HELLO is sent once on each connection, and has one reply.
  *
  * It prints one line of JSON: operations (and all of them, those before WARM_MS too), seconds, errors and the first of them, latencies in
@@ -50,9 +50,9 @@ struct connection {
 };
 
 static enum protocol protocol;
-static char request[REQUEST_MAX], *places[8], *serial, first_error[256];
+static char request[REQUEST_MAX], *places[8], *further[64], *serial, first_error[256];
 static size_t request_length;
-static int place_count, batch, replies, fill;
+static int place_count, further_count, batch, replies, fill;
 static long keys, next_key;
 static uint64_t seen[SCALES * FINE], done, errors, slowest, total;
 static uint64_t random_state = 88172645463325252ull;
@@ -116,6 +116,10 @@ static int begin(struct connection *c, int poller) {
         char digits[KEY + 1];
         snprintf(digits, sizeof digits, "%012ld", key);
         for (int j = 0; j < place_count; j++) memcpy(places[j], digits, KEY);
+        for (int j = 0; j < further_count; j++) {
+            snprintf(digits, sizeof digits, "%012ld", (long)(draw() % (uint64_t)keys));
+            memcpy(further[j], digits, KEY);
+        }
         if (serial) {
             snprintf(digits, sizeof digits, "%012llx", now() & 0xffffffffffffull);
             memcpy(serial, digits, KEY);
@@ -236,6 +240,8 @@ int main(int count, char **words) {
     serial = strstr(request, "############");
     for (size_t i = 0; i + KEY <= request_length; i++)
         if (!memcmp(request + i, "@@@@@@@@@@@@", KEY) && place_count < 8) places[place_count++] = request + i;
+    for (char *at = request; further_count < 64 && (at = strstr(at, "%%%%%%%%%%%%")); at += KEY)
+        further[further_count++] = at;
     if (connections < 1 || keys < 1 || batch < 1 || !request_length) die("arguments");
 
     int poller = epoll_create1(0), busy = 0, warm = !fill;

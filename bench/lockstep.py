@@ -77,6 +77,9 @@ class ListTransport(Transport):
         """What the native client has been told."""
         self.carry: Callable[[Callable[[], object]], object] = operator.call
         """Is given the delivery of each frame, and may delay it."""
+        self.clients: dict[bytes, Callable[[list[Message]], None]] = {}
+        """Further native clients, whose replies are carried like frames."""
+        self.peer_messages = 0
         self._network = network
         network[me] = self
 
@@ -91,6 +94,7 @@ class ListTransport(Transport):
         return self.send(control.items())
 
     def _send_peer(self, peer: NodeId, messages: list[Message]) -> bool:
+        self.peer_messages += len(messages)
         for frame in encode_batches(self._speakers.to(peer), messages):
             self.carry(partial(self._network[peer]._arrive, self._me.encode(), bytes(frame)))
         return True
@@ -99,10 +103,13 @@ class ListTransport(Transport):
         self.inbox.append((sender, frame))
 
     def _send_client(self, client: bytes, messages: list[Message]) -> None:
-        if client != CLIENT_CONNECTION:
+        if client != CLIENT_CONNECTION and client not in self.clients:
             return super()._send_client(client, messages)
         list(encode_batches(self._speakers.to_clients, messages))
-        self.replies += messages
+        if client == CLIENT_CONNECTION:
+            self.replies += messages
+        else:
+            self.carry(partial(self.clients[client], messages))
         return None
 
 
@@ -123,6 +130,13 @@ class InlineLua(LuaProcess):
 
 def _through_socket(messages: Iterable[ScriptJob | ScriptResult]) -> list[bytearray]:
     return take_frames(bytearray(b"".join(map(framed, messages))))
+
+
+def _readable(descriptors: Iterable[int], timeout_ms: int) -> bool:
+    poll = select.poll()  # Many nodes have descriptors beyond the range of `select.select`.
+    for descriptor in descriptors:
+        poll.register(descriptor, select.POLLIN)
+    return bool(poll.poll(timeout_ms))
 
 
 class LockstepNode:
@@ -171,7 +185,7 @@ class LockstepNode:
         """One turn, if the real loop would wake for it; and the commit and flush that it begins."""
         engine, loop = self.engine, self.loop
         committed = loop._durable < engine._last_turn
-        visited = self.doors.ready or bool(select.select(self._doors, (), (), 0)[0])
+        visited = self.doors.ready or _readable(self._doors, 0)
         heard = bool(self.transport.inbox)
         now = time.monotonic_ns()
         if committed or visited or heard or now >= self._wake_ns:
@@ -186,7 +200,7 @@ class LockstepNode:
         """Wait until no commit and no flush is under way."""
         engine = self.engine
         while not (engine._log.idle and engine._layers.frozen is EMPTY):
-            select.select([engine], (), (), 1)
+            _readable([engine.fileno()], 1_000)
             self.toggle()
             engine.durable()
             self.toggle()

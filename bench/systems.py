@@ -107,9 +107,17 @@ def awaited(what: str, true: Callable[[], bool]) -> None:
 
 
 def kvnode(
-    home: Path, stack: ExitStack, *flags: str, source: Path | None = None, count: int = 3
+    home: Path,
+    stack: ExitStack,
+    *flags: str,
+    source: Path | None = None,
+    count: int = 3,
+    joins: int = 0,
 ) -> Running:
-    """Nodes as `kvctl up` starts them, with three copies of each key. source: another checkout."""
+    """Nodes as `kvctl up` starts them, with three copies of each key.
+
+    source: another checkout. joins: how many of the nodes join one by one after the start.
+    """
     ctl = [sys.executable, "-m", "kvctl", "-o", "json"]
     env = os.environ | {"KVCTL_HOME": str(home)}
     if source is not None:
@@ -122,7 +130,12 @@ def kvnode(
         return told
 
     stack.callback(run, "down", "--wipe", "--yes")
-    run("up", "--nodes", str(count), "--base-port", str(port), *flags)
+    run("up", "--nodes", str(count - joins), "--base-port", str(port), *flags)
+    for number in range(count - joins + 1, count + 1):
+        run("node", "add", f"n{number}")
+        run("cluster", "join", f"n{number}")
+        run("cluster", "commit", "--yes")
+        run("wait", "ring-ready", "--timeout", "300s")
     nodes = run("node", "ls")["nodes"]
     assert isinstance(nodes, list)
     return Running(
