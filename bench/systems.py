@@ -134,6 +134,7 @@ def kvnode(
     for number in range(count - joins + 1, count + 1):
         run("node", "add", f"n{number}")
         run("cluster", "join", f"n{number}")
+        run("cluster", "plan")
         run("cluster", "commit", "--yes")
         run("wait", "ring-ready", "--timeout", "300s")
     nodes = run("node", "ls")["nodes"]
