@@ -24,6 +24,9 @@ RESERVATION_MS_MAX = 120_000
 MEASURED_KEYS = 8
 """Values that are loaded at once to learn their size. Where none can be large, so many stand for all."""
 
+UNMEASURED_BYTES_MAX = 6 * 1024 * 1024
+"""The values after which an owner loads no more for one message of a node that does not own them."""
+
 INPUT_FREE_BYTES, INPUT_COUNTED_BYTES = 128 * 1024, 16 * 1024
 """Unanswered input that a connection may have without a reservation; and after how much it is counted anew."""
 
@@ -32,3 +35,7 @@ INPUT_RESERVED_BYTES_MIN = 1280 * 1024
 
 INPUT_SILENT_MS = 2_000
 """While others wait, an unfinished command or transaction is discarded if its client is silent for so long."""
+
+LAG_MS, LAGGING_MS = 150, 300
+"""A node lags if a turn, a commit or its inbox takes the first time. For the second, it then admits large
+requests one at a time."""

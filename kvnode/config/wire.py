@@ -49,6 +49,10 @@ TURN_BYTES_MAX = 1024 * 1024
 MESSAGE_BYTES_MIN = 1024
 """What the shortest message costs a turn: a thousand gets take as long as a megabyte of puts."""
 
+MEMBER_FRAME_BYTES = 128 * 1024
+"""The most that the bytes of one member's frame count. So a turn reads several frames of large values, and
+the votes and heartbeats behind them do not wait for a turn of clients' work after each."""
+
 POLL_MS_MAX = 250
 """Longest that a node waits for a message. Then it looks at the health of its engine."""
 
@@ -75,9 +79,10 @@ closes them."""
 BUG_REPORTS_MAX = 16
 """Reports of bugs that a process writes: the first ones tell what there is to tell."""
 
-MAPPED_BYTES_MIN, HEAP_SPARE_BYTES = 256 * 1024, 16 * 1024 * 1024
+MAPPED_BYTES_MIN, HEAP_SPARE_BYTES = 2 * 1024 * 1024, 16 * 1024 * 1024
 """Blocks from the first size on go back to the system when they are freed, and so does the end of the heap
-beyond the second. Left to itself, glibc keeps large values in heaps, which they fragment."""
+beyond the second. Left to itself, glibc keeps large replies in heaps, which they fragment. Single values
+stay below the first size: to map each copy of one costs more than all other work on it."""
 
 GARBAGE_OBJECTS = 20_000
 """New objects after which Python looks for cycles among them. With its own 700 it looks at every

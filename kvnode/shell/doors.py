@@ -371,7 +371,11 @@ class Doors:
         """
         ready, arrived = self._selected or self._selector.select(0), []
         self._selected = ready[config.TURN_FRAMES_MAX :]
+        room = config.TURN_BYTES_MAX
         for key, events in ready[: config.TURN_FRAMES_MAX]:
+            if room < 0:
+                self._selected = ready[ready.index((key, events)) :]
+                break
             if (guest := key.data) is None:
                 self._accept(self._doors[key.fd])
                 continue
@@ -379,7 +383,8 @@ class Doors:
                 self._flush(guest, now)
             if events & guest.events & IN:
                 try:
-                    arrived.append((guest, guest.socket.recv(config.READ_BYTES)))
+                    arrived.append((guest, data := guest.socket.recv(config.READ_BYTES)))
+                    room -= len(data)
                 except BlockingIOError:
                     continue
                 except OSError:

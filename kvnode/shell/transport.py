@@ -296,6 +296,8 @@ class Transport:
                 sender, messages = received
                 if isinstance(sender, str):
                     size += config.MESSAGE_BYTES_MIN * len(messages)
+                    if len(frame) > config.MEMBER_FRAME_BYTES:
+                        size -= len(frame) - config.MEMBER_FRAME_BYTES
                     first = messages[0] if messages else None
                     (control if type(first) in CONTROL else data).append(received)
                 else:

@@ -21,6 +21,8 @@ from tests.backup.simulated import (
     interrupt,
     load,
 )
+from tests.harness.core.hand import CLIENT, N2, get, to
+from tests.harness.core.trio import newest
 from tests.harness.shell.store import held
 from tests.harness.sim.dialogue import ask
 from tests.harness.sim.guarding import world_of
@@ -194,3 +196,12 @@ def test_a_damaged_register_is_repaired_meanwhile() -> None:
 
     world.run_until(lambda: counters["registers_relearned"] > 0)
     assert_finishes(world, "n1")
+
+
+def test_the_get_of_a_coordinator_with_a_damaged_copy_is_refused_and_its_repair_is_not() -> None:
+    coordinator, owner = newest(), newest()
+    coordinator.store.damaged.add(b"k")
+    owner.local.standing.restoring = True
+    questions = to(N2, coordinator.hear(CLIENT, get(b"k")))
+    answers = to(N2, owner.say(N2, *questions))
+    assert sorted(getattr(answer, "reason", "") for answer in answers) == ["", UNFINISHED]

@@ -15,11 +15,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from msgspec.structs import replace
+
 from kvnode import config
 from kvnode.core.registers.round import is_recent
 from kvnode.core.registers.safety import assert_acceptable
 from kvnode.core.registers.staged import advanced, is_staged_under
 from kvnode.core.registers.waiting import OpenPrepares, Waiters
+from kvnode.core.state.demand import loadable
 from kvnode.core.state.floors import with_floor
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import newest_version
@@ -78,8 +81,29 @@ class Acceptor:
 
     def on_prepare(self, sender: NodeId, request: PrepareRegisters) -> None:
         """Answer a Prepare: mostly at once."""
-        votes, durable = self.promise(sender, request)
+        if len(request.keys) > config.MEASURED_KEYS and NOT_ACCEPTED in request.accepted:
+            votes, durable = self._promise_what_fits(sender, request)
+        else:
+            votes, durable = self.promise(sender, request)
         self._outbox.reply(sender, votes, volatile=not durable)
+
+    def _promise_what_fits(self, sender: NodeId, request: PrepareRegisters) -> tuple[Votes, bool]:
+        """A proposer without copies is sent the values. Keys beyond a limit of bytes are voted on as if they
+        were outbid, so that they come again in a later batch.
+        """
+        keys = request.keys
+        lacked = [place for place, named in enumerate(request.accepted) if named == NOT_ACCEPTED]
+        count = loadable(self._local, [keys[place] for place in lacked])
+        if count == len(lacked):
+            return self.promise(sender, request)
+        end = lacked[count]
+        columns = ("keys", "epochs", "accepted", "ranks")
+        part = replace(request, **{name: getattr(request, name)[:end] for name in columns})
+        votes, durable = self.promise(sender, part)
+        votes.votes.extend(
+            KeyVote(p, Verdict.OUTBID, request.ballot) for p in range(end, len(keys))
+        )
+        return votes, durable
 
     def on_accept(self, sender: NodeId, request: Proposal) -> None:
         """Answer an Accept, after its commit."""

@@ -42,7 +42,7 @@ from kvnode.core.state.ports import Redirect
 from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.state.room import record_fits
 from kvnode.core.values.store import Unreadable
-from kvnode.core.values.versions import ABSENT, NEVER, Held, as_read, merge_held
+from kvnode.core.values.versions import ABSENT, DAMAGED, Held, as_read, merge_held
 from kvnode.protocol.messages import (
     Answer,
     Error,
@@ -183,7 +183,7 @@ class Reader:
         try:
             held = outbox.read(ask.key)
         except Unreadable:
-            quorum.digest = NEVER
+            quorum.digest = DAMAGED
             quorum.lose(ME)
             quorum.tell(local.me, local.now, "unreadable", ok=False)
             self._heal(ask.key, peers)

@@ -53,6 +53,18 @@ def expected_bytes(local: Local, keys: Sequence[bytes], room: int) -> int:
     return size * len(keys) // max(1, len(loaded))
 
 
+def loadable(local: Local, keys: Sequence[bytes]) -> int:
+    """How many of these keys, from the first, this node loads for a member that could not know their size."""
+    room, step = config.UNMEASURED_BYTES_MAX, config.MEASURED_KEYS
+    count = 0
+    while (len(keys) - count) * local.caches.largest_pair_bytes > room:
+        if room <= 0:
+            return min(count, len(keys))
+        room -= stored_bytes(local, keys[count : count + step])
+        count += step
+    return len(keys)
+
+
 def written_bytes(function: bytes, args: Sequence[bytes]) -> int:
     """By how much a function may enlarge a value: by its arguments, or up to the offset that it names."""
     size = sum(map(len, args))

@@ -48,7 +48,7 @@ class MemoryPool:
     """A share of the budget, for one kind of work."""
 
     def __init__(self, budget: MemoryBudget, share: int, copies: int, *, replies: bool) -> None:
-        """copies: the memory for each byte of a size. replies: whether unread replies hold it up."""
+        """copies: the memory for each byte of a size. replies: whether unread replies and lag hold it up."""
         self._budget = budget
         self._replies = replies
         self.copies = copies
@@ -69,6 +69,8 @@ class MemoryPool:
         own, budget = self.held.get(holder, 0), self._budget
         is_oldest = next(iter(self.held), holder) == holder
         free = UNLIMITED if is_oldest else self.capacity - self.used
+        if self._replies and budget.lagging and not (is_oldest or own):
+            return 0
         if self._replies and 4 * budget.unread > budget.limit:
             free = min(free, (budget.limit - budget.used) // self.copies)
         return own + free if free > 0 else own
@@ -152,6 +154,8 @@ class MemoryBudget:
         self._queues = [pool.waiting for pool in self._pools]
         self.unread = 0
         """The bytes that clients have not taken yet. The shell sets it."""
+        self.lagging = False
+        """Whether a turn, a commit or the inbox was slow a moment ago. The shell sets it."""
         self.unanswered: dict[RequestId, Millis] = {}
         """Holder -> when it first got memory. The oldest first."""
         self.waits = self.refusals = 0

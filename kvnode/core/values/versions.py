@@ -76,8 +76,9 @@ FAMILY_BITS = 3
 end differ."""
 ABSENT = b""
 """The digest of no record."""
-NEVER = b"\0"
-"""A digest that no record has. An owner that is asked with it always answers with its record."""
+NEVER, DAMAGED = b"\0", b"\1"
+"""Digests that no record has, so that an owner always answers with its record. A repair asks with the first,
+and a client's read whose coordinator has a damaged copy with the second."""
 _dot, _actor_and_time = struct.Struct(">QQ").pack, struct.Struct(">QQ").unpack
 
 
