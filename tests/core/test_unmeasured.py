@@ -12,6 +12,7 @@ from tests.harness.core.trio import OLD, keep_register, newest, prepare
 
 def test_a_prepare_without_copies_is_sent_only_so_many_values():
     hand = newest(settings=Settings(max_pair_bytes=1_000_000))
+    hand.local.outbox.any_registers = True
     keys = [b"%d" % number for number in range(30)]
     for key in keys:
         keep_register(hand, key, value=replace(OLD, value=b"x" * 900_000))
