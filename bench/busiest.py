@@ -1,6 +1,6 @@
 """The CPU time of real nodes in pairs with another checkout: the busiest under reads, and all at rest.
 
-A run that names its rows prints its result, and does not save it.
+A run that names its rows, or has `--founded`, prints its result, and does not save it.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from bench.generator import built, by_generator, figures
+from bench.generator import built, by_generator
 from bench.page import publish, table
 from bench.results import ROOT, commit, in_turn, ratios, spread
 from bench.systems import GET, STRONG, Asked, Running, kvnode, resp
@@ -26,7 +26,9 @@ READS = {
 }
 """Name -> title, request, and for how many requests in flight a connection counts."""
 IDLE = "idle"
-SETTLE_S, IDLE_S, LOAD_S = 15, 10, 1
+SETTLE_S, IDLE_S = 15, 10
+REQUESTS = 12
+"""For each connection and round."""
 ROWS = [("mget", 4), ("get-pipeline", 9), (IDLE, 5)]
 METHOD = f"""\
 Real nodes hold {KEYS:,} keys. Under load, a row has the microseconds that the busiest node spends
@@ -44,9 +46,9 @@ def parse_row(text: str) -> tuple[str, int]:
     return work, int(nodes)
 
 
-def cpu_ms(cluster: Running) -> float:
-    """The CPU time of all threads of all nodes. Clock ticks would be too coarse for idle ones."""
-    threads = (path for pid in cluster.pids for path in Path(f"/proc/{pid}/task").iterdir())
+def cpu_ms(*pids: int) -> float:
+    """The CPU time of all threads of these processes. Clock ticks would be too coarse."""
+    threads = (path for pid in pids for path in Path(f"/proc/{pid}/task").iterdir())
     return sum(int((path / "schedstat").read_text().split()[0]) for path in threads) / 1e6
 
 
@@ -55,10 +57,10 @@ def at_rest(clusters: list[Running], rounds: int) -> list[list[float]]:
     samples: list[list[float]] = [[] for _ in clusters]
     time.sleep(SETTLE_S)
     for _ in range(rounds):
-        before = list(map(cpu_ms, clusters))
+        before = [cpu_ms(*cluster.pids) for cluster in clusters]
         time.sleep(IDLE_S)
         for index, cluster in enumerate(clusters):
-            samples[index].append((cpu_ms(cluster) - before[index]) / IDLE_S)
+            samples[index].append((cpu_ms(*cluster.pids) - before[index]) / IDLE_S)
     return samples
 
 
@@ -67,19 +69,23 @@ def under_load(clusters: list[Running], rounds: int, load: Path, work: str) -> l
     _, request, weight = READS[work]
     system = STRONG._replace(get=request)
     connections = round(IN_FLIGHT / weight) * len(clusters[0].pids)
+    requests = REQUESTS * connections
     samples: list[list[float]] = [[] for _ in clusters]
     for index in in_turn(range(len(clusters)), rounds):
-        run = figures(load, system, clusters[index], "get", connections, LOAD_S, KEYS)
-        samples[index].append(run["CPU µs, busiest node"])
+        cluster = clusters[index]
+        before = {pid: cpu_ms(pid) for pid in cluster.pids}
+        by_generator(load, system, cluster, "get", connections, 0, keys=KEYS, requests=requests)
+        busiest_ms = max(cpu_ms(pid) - used for pid, used in before.items())
+        samples[index].append(1000 * busiest_ms / requests)
     return samples
 
 
-def measure(other: Path, work: str, nodes: int, rounds: int) -> list[str]:
+def measure(other: Path, work: str, nodes: int, rounds: int, *, founded: bool) -> list[str]:
     """One row of the table, on new clusters."""
     print(f"measuring {work} on {nodes} nodes", file=sys.stderr)
     with tempfile.TemporaryDirectory() as home, ExitStack() as stack:
         load = built(Path(home))
-        joins = 0 if work == IDLE else nodes - 3
+        joins = 0 if founded or work == IDLE else nodes - 3
         clusters = [
             kvnode(Path(home, name), stack, source=source, count=nodes, joins=joins)
             for name, source in (("this", ROOT), ("other", other))
@@ -101,15 +107,21 @@ def main() -> None:
     parser.add_argument("checkout", type=Path)
     parser.add_argument("rows", nargs="*", type=parse_row, help="such as mget:4 idle:5")
     parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument(
+        "--founded", action="store_true", help="start all nodes at once, which is quicker"
+    )
     options = parser.parse_args()
     other = options.checkout.resolve()
     if options.rounds < 1:
         parser.error("rounds must be positive")
     if not (other / "kvnode").is_dir():
         parser.error(f"{other} is not a checkout: it has no folder kvnode")
-    rows = [measure(other, work, nodes, options.rounds) for work, nodes in options.rows or ROWS]
+    rows = [
+        measure(other, work, nodes, options.rounds, founded=options.founded)
+        for work, nodes in options.rows or ROWS
+    ]
     report = table(("CPU time", "nodes", "this version", f"commit {commit(other)}", "ratio"), rows)
-    if options.rows:
+    if options.rows or options.founded:
         print(report)
     else:
         publish("busiest", METHOD, report)

@@ -46,11 +46,17 @@ def by_generator(
     seconds: float,
     *,
     keys: int = KEYS,
+    requests: int = 0,
 ) -> dict[str, float]:
-    """Let the load generator ask. No seconds: it writes each key once."""
+    """Let the load generator ask. No seconds: it writes each key once, or makes so many `requests`."""
     asked = system.put if op == "put" else system.get
     numbers = [WARM_MS if seconds else 0, in_flight, seconds, keys, 1, asked.replies]
-    words = [system.protocol, *map(str, numbers), "0" if seconds else "1", system.hello]
+    words = [
+        system.protocol,
+        *map(str, numbers),
+        "0" if seconds else str(requests or 1),
+        system.hello,
+    ]
     ran = subprocess.run(
         [load, *words, *running.addresses], input=asked.text.encode(), capture_output=True
     )

@@ -8,7 +8,7 @@
  *
  * PROTOCOL is resp, memcached or http. The first WARM_MS do not count. REQUEST is what one operation sends, with the twelve characters `@@@@@@@@@@@@` where the number of a
  * key belongs, twelve `%` for each further random key, and twelve `#` for a number that no other request has. REPLIES is how many replies an operation has (SET and WAIT have two). FILL is 1 to write
- * each key once, and to end then. HELLO is sent once on each connection, and has one reply.
+ * each key once, and to end then; a greater FILL ends after so many operations. HELLO is sent once on each connection, and has one reply.
  *
  * It prints one line of JSON: operations (and all of them, those before WARM_MS too), seconds, errors and the first of them, latencies in
  * microseconds, and its own CPU seconds.
@@ -111,8 +111,8 @@ static void flush(struct connection *c, int poller) {
 static int begin(struct connection *c, int poller) {
     c->length = c->sent = 0;
     c->owed = 0;
-    for (int i = 0; i < batch && !(fill && next_key >= keys); i++) {
-        long key = fill ? next_key++ : (long)(draw() % (uint64_t)keys);
+    for (int i = 0; i < batch && !(fill && next_key >= (fill > 1 ? fill : keys)); i++) {
+        long key = fill ? next_key++ % keys : (long)(draw() % (uint64_t)keys);
         char digits[KEY + 1];
         snprintf(digits, sizeof digits, "%012ld", key);
         for (int j = 0; j < place_count; j++) memcpy(places[j], digits, KEY);
