@@ -1,10 +1,10 @@
 """`make test-mixed`: hostile seeds of the mixed workload, in which all features meet on the same keys.
 
 Promises: seeds run on three to nine nodes. Half of them reshape or regroup, and a quarter of each half
-upgrade. A seed that fails is shown with the command that runs it again.
+upgrade. Half of all keep groups. A seed that fails is shown with the command that runs it again.
 Never: passes a run that was not judged.
 
-    python -m bench.mixed [COUNT [FIRST [JOBS]]] [--copies N] [--nodes N]
+    python -m bench.mixed [COUNT [FIRST [JOBS]]] [--copies N] [--nodes N] [--min-nodes N]
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from bench.replays import REPLAYED, run_campaign
 from bench.variations import report_variations
 from kvctl.scenarios.simulating import Wanted
 from kvctl.scenarios.verdict import Verdict
+from kvnode.protocol.ring import PLACEMENTS
 from kvnode.sim.cases.case import Case
 from kvnode.sim.cases.variations import ALWAYS_POSSIBLE, WHEN_MIXED, WITH_FAULTS
 from kvnode.sim.mixed.features import PAIRS
@@ -48,7 +49,10 @@ def verdicts(seeds: range, wanted: Wanted, sizes: Sequence[int], jobs: int) -> I
     groups = defaultdict(list)
     for seed in seeds:
         (nodes,) = derive(seed, "nodes").choices(sizes, [NODES[size] for size in sizes])
-        groups[replace(wanted, nodes=nodes, reshape=bool(seed // 2 % 2))].append(seed)
+        # Workloads and upgrades follow from the low bits of a seed. Each meets both placements.
+        placement = PLACEMENTS[seed.bit_count() % 2]
+        kind = replace(wanted, nodes=nodes, reshape=bool(seed // 2 % 2), placement=placement)
+        groups[kind].append(seed)
     for kind, group in groups.items():
         yield from run_campaign(group, kind, jobs)
 
@@ -61,10 +65,12 @@ def main() -> int:
     parser.add_argument("jobs", type=int, nargs="?", default=os.cpu_count() or 1)
     parser.add_argument("--copies", type=int, choices=range(3, WANTED.nodes + 1), default=0)
     parser.add_argument("--nodes", type=int, choices=NODES)
+    parser.add_argument("--min-nodes", type=int, choices=NODES, default=0)
     options = parser.parse_args()
-    sizes = [size for size in NODES if size >= options.copies and options.nodes in (None, size)]
+    fewest = max(options.copies, options.min_nodes)
+    sizes = [size for size in NODES if size >= fewest and options.nodes in (None, size)]
     if not sizes:
-        parser.error(f"{options.nodes} nodes cannot keep {options.copies} copies")
+        parser.error(f"--nodes must be at least {fewest} with these flags")
     wanted = replace(WANTED, copies=options.copies)
     totals, pairs = Counter[str](), Counter[str]()
     variations = Counter[str]()

@@ -296,8 +296,15 @@ def founder_of(flags: argparse.Namespace, me: Member) -> Founder:
         if flags.data is None or not any(flags.data.glob("log.db")):
             raise Stop(problem, 2)
     cluster = flags.cluster or DEFAULT_CLUSTER
-    found(cluster, members[:1], flags.n, flags.q)  # to refuse n and q now
-    return Founder(member=me, cluster=cluster, n=flags.n, q=flags.q, founders=members)
+    found(cluster, members[:1], flags.n, flags.q, placement=flags.placement)  # refuses bad flags
+    return Founder(
+        member=me,
+        cluster=cluster,
+        n=flags.n,
+        q=flags.q,
+        founders=members,
+        placement=flags.placement,
+    )
 
 
 def have_files() -> None:

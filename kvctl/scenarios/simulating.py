@@ -25,6 +25,7 @@ from kvctl.scenarios.schedule import ScheduledTools
 from kvctl.scenarios.sessions import SimSessions
 from kvctl.scenarios.tools import SimTools
 from kvctl.scenarios.verdict import Verdict
+from kvnode.protocol.ring import SPREAD
 from kvnode.sim.cases import campaign
 from kvnode.sim.cases.case import MIXED, NATIVE, Case, keep
 from kvnode.sim.cases.profiles import draw
@@ -49,6 +50,7 @@ class Wanted(Struct, frozen=True, kw_only=True):
     rate: int = 20
     reshape: bool = False
     """Whether nodes join, leave and are replaced, even if the profile does not say so."""
+    placement: str = SPREAD
     faults: str | None = None
     """The positions of the faults to keep. None for all faults."""
     ops: str | None = None
@@ -65,6 +67,7 @@ class Wanted(Struct, frozen=True, kw_only=True):
             reshape=self.reshape,
             clients=self.clients,
             seconds=self.seconds,
+            placement=self.placement,
         )
         faults = set(range(len(whole.faults))) if self.faults is None else numbers(self.faults)
         ops = {op.number for op in whole.ops} if self.ops is None else numbers(self.ops)
@@ -80,6 +83,7 @@ class Wanted(Struct, frozen=True, kw_only=True):
         ]
         words += [f"--clients {self.clients}"] if self.clients != NATIVE else []
         words += ["--reshape"] if self.reshape else []
+        words += [f"--placement {self.placement}"] if self.placement != SPREAD else []
         faults, ops = (
             faults if faults is not None else self.faults,
             ops if ops is not None else self.ops,

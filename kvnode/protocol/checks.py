@@ -18,6 +18,8 @@ from kvnode.protocol.types import NodeId
 
 OFF_SHARE = 1.001
 """How far the partitions of a member may be from its share, because partitions cannot be cut."""
+OFF_SHARE_IN_GROUPS = 2.001
+"""The same with the placement `groups`, which rounds each replica set of a member."""
 REPAIR_WARN_MS = 10 * Settings().repair_interval_ms
 """A partition that was not compared for longer is worth a warning: it has missed ten rounds, so
 something prevents them."""
@@ -34,7 +36,8 @@ def is_at_rest(ring: Ring) -> bool:
 def unbalanced_members(ring: Ring) -> list[NodeId]:
     """Those that will not own their share when all moves are done."""
     held = replicas(settled(ring))
-    return [node for node, share in shares(ring).items() if abs(held[node] - share) > OFF_SHARE]
+    limit = OFF_SHARE_IN_GROUPS if ring.keeps_groups else OFF_SHARE
+    return [node for node, share in shares(ring).items() if abs(held[node] - share) > limit]
 
 
 def depends_on_one_rack(ring: Ring) -> bool:

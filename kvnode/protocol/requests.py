@@ -362,11 +362,15 @@ class Plan(Struct, frozen=True, array_like=True, gc=False):
     """Why the plan cannot be committed; empty if it can."""
     regroup: bool = False
     """Whether a regrouping is staged. It is no `Change`, whose kinds older clients must know."""
+    keep_groups: bool | None = None
+    """Whether the placement `groups` is to begin or to end. None if neither is staged."""
+    fewest_moves: bool = False
+    """Whether the plan moves the minimum, although the placement is `groups`."""
 
     @property
     def staged(self) -> int:
         """How many changes are staged, a regrouping included."""
-        return len(self.changes) + self.regroup
+        return len(self.changes) + (self.regroup or self.keep_groups is not None)
 
 
 class StageChange(Wire, frozen=True, tag=16):
@@ -383,6 +387,8 @@ class StageChange(Wire, frozen=True, tag=16):
 
 REGROUP_PROTOCOL = 5
 REGROUP_TOO_EARLY = "regrouping needs version 0.5.0 or later on all nodes"
+PLACEMENT_PROTOCOL = 7
+PLACEMENT_TOO_EARLY = "a change of the placement needs version 0.7.0 or later on all nodes"
 
 
 class StageRegroup(Wire, frozen=True, tag=190):
@@ -391,6 +397,8 @@ class StageRegroup(Wire, frozen=True, tag=190):
     rules = Rules(Role.ADMIN, EpochRule.NONE)
 
     rid: Rid
+    keep: bool | None = None
+    """True also begins the placement `groups`. False ends it, and regroups nothing."""
 
 
 class ClearStaged(Wire, frozen=True, tag=17):
@@ -412,6 +420,7 @@ class AskPlan(Wire, frozen=True, tag=18):
 
     rid: Rid
     racks: Racks = ()
+    fewest_moves: bool = False
 
 
 class CommitPlan(Wire, frozen=True, tag=19):
@@ -425,6 +434,7 @@ class CommitPlan(Wire, frozen=True, tag=19):
     plan: Text
     timeout_ms: Count
     racks: Racks = ()
+    fewest_moves: bool = False
 
 
 class CancelMoves(Wire, frozen=True, tag=30):
@@ -723,6 +733,7 @@ class StagedNow(Wire, frozen=True, tag=32):
     epoch: Count
     changes: tuple[Change, ...]
     regroup: bool = False
+    keep_groups: bool | None = None
 
 
 class Planned(Wire, frozen=True, tag=33):

@@ -34,6 +34,12 @@ OUTSIDE, JOINING, NORMAL, LEAVING = "outside", "joining", "normal", "leaving"
 """What a node is to a cluster: known, but no member; a member that has yet to get partitions; a
 full member; a member that is leaving."""
 
+SPREAD, GROUPED = PLACEMENTS = ("spread", "groups")
+"""What joins and leaves aim for: the fewest moves, or few replica sets."""
+KEEPS_GROUPS = NodeId("+groups")
+"""Stands in `Ring.joining` while the placement is `groups`. An older release would drop a new field,
+and so hold another ring of the same epoch (docs/internals/topology.md "Groups that last")."""
+
 
 class Member(Struct, frozen=True, array_like=True):
     """One node of the cluster, as the ring knows it."""
@@ -92,7 +98,22 @@ class Ring(Struct, frozen=True, array_like=True):
     """0, or the random number that the last `force-remove` began. Nodes of different branches are
     strangers."""
     joining: tuple[NodeId, ...] = ()
-    """Members that came with the moves that are pending, or were last."""
+    """Members that came with the moves that are pending, or were last. May have `KEEPS_GROUPS`."""
+
+    @property
+    def keeps_groups(self) -> bool:
+        """Whether joins and leaves keep the members in groups."""
+        return KEEPS_GROUPS in self.joining
+
+    @property
+    def placement(self) -> str:
+        """`spread` or `groups`."""
+        return GROUPED if self.keeps_groups else SPREAD
+
+    def with_groups(self, *, keep: bool) -> Ring:
+        """This ring with or without the placement `groups`. Owners and epoch stay."""
+        joining = tuple(node for node in self.joining if node != KEEPS_GROUPS)
+        return replace(self, joining=(*joining, KEEPS_GROUPS) if keep else joining)
 
     @property
     def label(self) -> str:

@@ -22,7 +22,7 @@ from kvnode import config
 from kvnode.protocol.liveness import DoorAddress, Wall
 from kvnode.protocol.names import dialable, valid_name
 from kvnode.protocol.requests import Change, ChangeKind
-from kvnode.protocol.ring import Member, Ring
+from kvnode.protocol.ring import SPREAD, Member, Ring
 from kvnode.protocol.rules import Checks, EpochRule, Role, Rules
 from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, WireKey
 from kvnode.protocol.wire import Blob, Count, Digest, Rid, Text, Wire
@@ -80,6 +80,8 @@ class StagedTold(Wire, frozen=True, tag=79):
 
     entries: Annotated[tuple[Staged, ...], Meta(max_length=config.MEMBERS_MAX)]
     regroup: StagedRegroup | None = None
+    keep_groups: StagedRegroup | None = None
+    """Whether the next ring is to have the placement `groups`."""
 
     def validate(self, sender: NodeId, checks: Checks) -> str:
         for entry in self.entries:
@@ -93,7 +95,8 @@ class StagedTold(Wire, frozen=True, tag=79):
                     problem = problem or f"{change.member.id} would join, because {entry.node} goes"
             if problem:
                 return problem
-        return checks.dated(self.regroup.stamp) if self.regroup else ""
+        stamps = (choice.stamp for choice in (self.regroup, self.keep_groups) if choice)
+        return next(filter(None, map(checks.dated, stamps)), "")
 
 
 class Knock(Wire, frozen=True, tag=80):
@@ -144,6 +147,7 @@ class Founder(Wire, frozen=True, tag=122):
     n: Count
     q: Count
     founders: Annotated[tuple[Member, ...], Meta(max_length=config.MEMBERS_MAX)]
+    placement: Text = SPREAD
 
 
 class Stale(Wire, frozen=True, tag=81):

@@ -42,6 +42,7 @@ FLAGS = {
     "cluster": Flag("", "Name of the cluster (local, unless it joins one)."),
     "n": Flag(3, "Replicas of each key (default: 3)."),
     "q": Flag(256, "Partitions: a power of two, 16..16384 (default: 256)."),
+    "placement": Flag("spread", "Of a new cluster: spread (default) or groups."),
     "host_label": Flag("", "Its host. Replicas are kept on different hosts."),
     "rack": Flag("", "Its rack or zone. Replicas are spread over racks."),
     "weight": Flag(1, "Its share of the data (default: 1)."),

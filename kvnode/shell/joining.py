@@ -210,7 +210,8 @@ class Founding:
         if patient or me.id != self._mine.founders[0].id or self._missing(now):
             return None
         members = (me, *(self._agreed[name][0] for name in self._others))
-        return found(self._mine.cluster, members, self._mine.n, self._mine.q, secrets.randbits(32))
+        mine, chance = self._mine, secrets.randbits(32)
+        return found(mine.cluster, members, mine.n, mine.q, chance, placement=mine.placement)
 
     def _offered(self, now: float) -> Ring | None:
         """A ring of the cluster that this node belongs to, if a member has sent one. Raises

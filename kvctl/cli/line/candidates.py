@@ -222,6 +222,7 @@ BY_NAME: dict[str, Callable[[Slot], list[Candidate]]] = {
 }
 """By command and parameter, where the name for its value in the help text does not say enough."""
 BY_METAVAR: dict[str, Callable[[Slot], list[Candidate]]] = {
+    "PLACEMENT": words("spread", "groups"),
     "FORMAT": words(*FORMATS),
     "MODE": words(*MODES),
     "NODE": nodes,

@@ -70,6 +70,9 @@ def simulate(
     reshape: Annotated[
         bool, typer.Option("--reshape", help="Let nodes join, leave and be replaced.")
     ] = False,
+    placement: Annotated[
+        str, typer.Option("--placement", metavar="PLACEMENT", help="spread or groups.")
+    ] = "spread",
     jobs: Annotated[
         int | None, typer.Option(metavar="N", help="Processes (default: one for each core).")
     ] = None,
@@ -87,6 +90,7 @@ def simulate(
 ) -> None:
     """Test the guarantees on simulated clusters with random faults. Exits with 1 on a violation."""
     from kvctl.scenarios.simulating import Wanted
+    from kvnode.protocol.ring import PLACEMENTS
 
     seeds = _seeds(seed)
     wanted = Wanted(
@@ -98,6 +102,7 @@ def simulate(
         clients=_word("clients", clients, CLIENTS),
         rate=_rate(rate, clients),
         reshape=reshape,
+        placement=_word("placement", placement, PLACEMENTS),
         faults=_list("faults", faults),
         ops=_list("ops", ops),
     )

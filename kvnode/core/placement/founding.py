@@ -13,8 +13,9 @@ from hashlib import blake2b
 
 from kvnode import config
 from kvnode.core.placement.assignment import assign
+from kvnode.core.placement.keptgroups import in_groups
 from kvnode.protocol.names import ANYWHERE, NotAnAddress, read_address, valid_name
-from kvnode.protocol.ring import Q_MAX, Q_MIN, Member, Ring
+from kvnode.protocol.ring import GROUPED, PLACEMENTS, Q_MAX, Q_MIN, SPREAD, Member, Ring
 from kvnode.protocol.topology import Founder
 from kvnode.protocol.types import NodeId
 
@@ -62,7 +63,15 @@ def parse_members(text: str) -> tuple[Member, ...]:
     return tuple(members[name] for name in sorted(members))
 
 
-def found(cluster: str, members: tuple[Member, ...], n: int, q: int, chance: int = 0) -> Ring:
+def found(
+    cluster: str,
+    members: tuple[Member, ...],
+    n: int,
+    q: int,
+    chance: int = 0,
+    *,
+    placement: str = SPREAD,
+) -> Ring:
     """The ring of epoch 1. `chance` is 32 random bits. Raises `BadBootstrap`."""
     if not valid_name(cluster):
         raise BadBootstrap(f"{cluster!r} is not a name: letters, digits and ._- only, 64 at most")
@@ -70,10 +79,13 @@ def found(cluster: str, members: tuple[Member, ...], n: int, q: int, chance: int
         raise BadBootstrap(f"n must be 1..{config.COPIES_MAX}, not {n}")
     if not Q_MIN <= q <= Q_MAX or q & (q - 1):
         raise BadBootstrap(f"q must be a power of two, {Q_MIN}..{Q_MAX}, not {q}")
+    if placement not in PLACEMENTS:
+        raise BadBootstrap(f"placement must be {' or '.join(PLACEMENTS)}, not {placement!r}")
     digest = blake2b(
         f"{cluster}|{n}|{q}|{bootstrap_text(members)}".encode(), digest_size=8
     ).digest()
-    owners = assign(members, q, n)
+    grouped = placement == GROUPED
+    owners = in_groups(members, [()] * q, q, n) if grouped else assign(members, q, n)
     return Ring(
         cluster=cluster,
         cluster_id=int.from_bytes(digest, "big") ^ chance,
@@ -83,7 +95,7 @@ def found(cluster: str, members: tuple[Member, ...], n: int, q: int, chance: int
         members=members,
         owners=owners,
         since=(1,) * q,
-    )
+    ).with_groups(keep=grouped)
 
 
 def bootstrap_text(members: tuple[Member, ...]) -> str:
@@ -107,6 +119,9 @@ def differing_flags(mine: Founder, theirs: Founder | Ring, who: str) -> str:
     }
     if isinstance(theirs, Founder):
         flags["--bootstrap"] = bootstrap_text(mine.founders), bootstrap_text(theirs.founders)
+    # A cluster can change its placement. Its first ring lacks the groups if an older founder made it.
+    if isinstance(theirs, Founder) or (theirs.epoch == 1 and mine.placement == GROUPED):
+        flags["--placement"] = mine.placement, theirs.placement
     return "; ".join(
         f"{flag} is {here} on {mine.member.id}, and {there} on {who}"
         for flag, (here, there) in flags.items()

@@ -43,10 +43,10 @@ def regrouped(
     balanced = reassign(members, owners_before, q, n)
     if len(set(map(frozenset, balanced))) <= len(wanted):
         return balanced
-    after = _match(before, wanted)
+    after = match_partitions(before, wanted)
     # The sets depend on the present ones. Take at once what a second regrouping would find.
     while len(fewer := _replica_sets(members, after, q, copies)) < len(set(after)):
-        after = _match(before, fewer)
+        after = match_partitions(before, fewer)
     names: list[list[NodeId]] = []
     for old, new in zip(before, after, strict=True):
         kept = [i for i in old if i in new]
@@ -86,7 +86,9 @@ def _in_rows(group: Group, position: Mapping[int, int], rows_of: Sequence[Fracti
     return [member for row in range(rows) for part in parts[row::rows] for member in part]
 
 
-def _match(before: list[list[int]], wanted: Counter[ReplicaSet]) -> list[ReplicaSet]:
+def match_partitions(
+    before: Sequence[Sequence[int]], wanted: Counter[ReplicaSet]
+) -> list[ReplicaSet]:
     """A replica set for each partition. Those that can keep the most owners choose first."""
     sets_of: dict[int, list[ReplicaSet]] = defaultdict(list)
     for replica_set in wanted:

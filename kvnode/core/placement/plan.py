@@ -2,7 +2,7 @@
 
 Promises: a pure function of the ring and the staged changes, whatever their order; its id names
 both. The new owners keep every promise of `assignment.py`, and as few partitions move as possible,
-unless it regroups (`grouping.py`).
+unless it regroups (`grouping.py`) or the ring keeps groups (`keptgroups.py`).
 A plan that cannot be committed says why in `problem`. Never: looks at which nodes are up: two nodes
 would then plan differently. That is judged when the plan is committed.
 
@@ -15,14 +15,16 @@ begins a new branch of rings, whose random number is drawn by the node that comm
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from hashlib import blake2b
 from math import ceil, floor
 
 import msgspec
 
 from kvnode import config
+from kvnode.core.placement.assignment import Owners
 from kvnode.core.placement.grouping import regrouped
+from kvnode.core.placement.keptgroups import in_groups
 from kvnode.core.placement.reassignment import reassign
 from kvnode.core.placement.steporder import in_safe_order
 from kvnode.protocol.limits import newcomer_problem
@@ -33,17 +35,28 @@ from kvnode.protocol.types import NodeId
 
 ID_BYTES = 6
 FORCED_ALONE = "a forced removal is committed alone: it begins a new branch"
+Placer = Callable[[Sequence[Member], Sequence[Sequence[NodeId]], int, int], Owners]
 
 
 def plan_of(
-    ring: Ring, changes: Iterable[Change], racks: Racks = (), *, regroup: bool = False
+    ring: Ring,
+    changes: Iterable[Change],
+    racks: Racks = (),
+    *,
+    regroup: bool = False,
+    keep_groups: bool | None = None,
+    fewest_moves: bool = False,
 ) -> Plan:
-    """What a commit of these changes, and of new racks for some members, would do to this ring."""
+    """What a commit of these changes, and of new racks for some members, would do to this ring.
+
+    `keep_groups` begins or ends the placement `groups`. `fewest_moves` sets it aside for this plan.
+    """
     members_before, ring = ring.members, ring.with_racks(racks)
     staged = tuple(sorted(changes, key=lambda change: (change.node, change.kind)))
     name = plan_id(ring, staged)
     problem = problem_of(ring, staged) or _racks_problem(ring, racks)
-    if regroup and any(change.kind == ChangeKind.FORCE_REMOVE for change in staged):
+    forced = {change.node for change in staged if change.kind == ChangeKind.FORCE_REMOVE}
+    if forced and (regroup or keep_groups is not None):
         problem = FORCED_ALONE
     if problem:
         return Plan(
@@ -55,16 +68,24 @@ def plan_of(
             warnings=(),
             problem=problem,
             regroup=regroup,
+            keep_groups=keep_groups,
         )
-    base = without(ring, {c.node for c in staged if c.kind == ChangeKind.FORCE_REMOVE})
-    stays, after = _changed(ring, base, staged, regroup=regroup)
+    base = without(ring, forced)
+    grouped = ring.keeps_groups if keep_groups is None else keep_groups
+    fewest_moves = grouped and not regroup and (fewest_moves or bool(forced))
+    place: Placer = regrouped if regroup else reassign
+    if grouped and not fewest_moves:
+        place = in_groups
+    stays, after = _changed(ring, base, staged, place)
+    after = after.with_groups(keep=grouped)
     uneven = bool(full_racks(stays, min(base.n, len(stays))))
-    if base is not ring or uneven or regroup:
+    if forced or grouped or ring.keeps_groups or uneven or regroup:
         # The id covers the planned ring, so that a release which plans differently cannot commit it.
         name = plan_id(after, staged)
     if (
         not staged
         and ring.members == members_before
+        and grouped == ring.keeps_groups
         and (after.owners, after.moves) == (base.owners, ())
     ):
         problem = "nothing is staged, and every partition is where it belongs"
@@ -80,6 +101,8 @@ def plan_of(
         warnings=warnings,
         problem=problem,
         regroup=regroup,
+        keep_groups=keep_groups,
+        fewest_moves=fewest_moves,
     )
 
 
@@ -170,7 +193,7 @@ def without(ring: Ring, gone: set[NodeId]) -> Ring:
 
 
 def _changed(
-    ring: Ring, base: Ring, staged: Sequence[Change], *, regroup: bool
+    ring: Ring, base: Ring, staged: Sequence[Change], place: Placer
 ) -> tuple[list[Member], Ring]:
     """The members that stay in the end, and the ring that leads there.
 
@@ -186,7 +209,6 @@ def _changed(
     names = [[replaced.get(node, node) for node in base.owner_ids(p)] for p in range(base.q)]
     owners, moves, since = list(base.owners), [], list(base.since)
     unsettled = {move.partition for move in ring.moves}
-    place = regrouped if regroup else reassign
     for p, indices in enumerate(place(stays, names, base.q, base.n)):
         to = tuple(index[stays[i].id] for i in indices)
         if not owners[p] or set(owners[p]) == set(to):

@@ -110,8 +110,12 @@ class StagedSet(Protocol):
         """Whether a regrouping is staged."""
         ...
 
-    def stage_regroup(self) -> None:
-        """Stage a regrouping."""
+    def keeps_groups(self) -> bool | None:
+        """Whether the placement `groups` is to begin or to end. None if neither is staged."""
+        ...
+
+    def stage_regroup(self, *, keep: bool | None) -> None:
+        """Stage a regrouping, as `StageRegroup` describes it."""
         ...
 
     def stage(self, change: Change) -> None:

@@ -19,16 +19,50 @@ import msgspec
 from kvnode import config
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.local import Local
-from kvnode.protocol.requests import Change, ChangeKind
+from kvnode.protocol.requests import PLACEMENT_PROTOCOL, Change, ChangeKind
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.topology import Staged, StagedRegroup, StagedTold
 from kvnode.protocol.types import NO_BALLOT, NodeId
 
 STAGED = "staged"
 """Fact: the set."""
-REGROUP = "staged-regroup"
-"""Fact: the last `StagedRegroup`."""
+REGROUP, KEEP_GROUPS = "staged-regroup", "staged-keep-groups"
+"""Facts: the last `StagedRegroup` of each `StagedChoice`."""
 _decoder = msgspec.msgpack.Decoder(tuple[Staged, ...])
+
+
+class StagedChoice:
+    """A yes or no that is staged for the ring of one epoch, so that a commit ends it."""
+
+    def __init__(self, local: Local, ballots: Ballots, fact: str) -> None:
+        self._local = local
+        self._ballots = ballots
+        self._fact = fact
+        stored = local.store.fact(fact)
+        self._last = msgspec.msgpack.decode(stored, type=StagedRegroup) if stored else None
+
+    @property
+    def entry(self) -> StagedRegroup | None:
+        """The entry for the present ring."""
+        last = self._last
+        return last if last and last.epoch == self._local.routes.epoch else None
+
+    def put(self, *, wanted: bool) -> None:
+        """Replace the entry with a later one."""
+        stamp = self._ballots.above(self.entry.stamp if self.entry else NO_BALLOT)
+        self._store(StagedRegroup(self._local.routes.epoch, stamp, wanted))
+
+    def merge(self, theirs: StagedRegroup | None) -> bool:
+        """Take a member's entry if it is later. True if it is earlier, so the member needs ours."""
+        if theirs is None or theirs.epoch != self._local.routes.epoch:
+            return False
+        if self.entry is None or theirs > self.entry:
+            self._store(theirs)
+        return theirs != self.entry
+
+    def _store(self, entry: StagedRegroup) -> None:
+        self._last = entry
+        self._local.outbox.note(self._fact, msgspec.msgpack.encode(entry))
 
 
 class Staging:
@@ -42,8 +76,8 @@ class Staging:
         """Whether an event has said that old entries were forgotten."""
         fact = local.store.fact(STAGED)
         self._entries = {entry.node: entry for entry in (_decoder.decode(fact) if fact else ())}
-        fact = local.store.fact(REGROUP)
-        self._last_regroup = msgspec.msgpack.decode(fact, type=StagedRegroup) if fact else None
+        self._regroup = StagedChoice(local, ballots, REGROUP)
+        self._keep_groups = StagedChoice(local, ballots, KEEP_GROUPS)
 
     # ---- what is asked ---------------------------------------------------------------------
 
@@ -55,17 +89,19 @@ class Staging:
 
     def regroups(self) -> bool:
         """Whether a regrouping is staged."""
-        return self._regroup is not None and self._regroup.wanted
+        entry = self._regroup.entry
+        return entry is not None and entry.wanted
 
-    @property
-    def _regroup(self) -> StagedRegroup | None:
-        """The entry for the present ring. So a commit ends it, and later joins move the minimum."""
-        last = self._last_regroup
-        return last if last and last.epoch == self._local.routes.epoch else None
+    def keeps_groups(self) -> bool | None:
+        """Whether the placement `groups` is to begin or to end. None if neither is staged."""
+        entry = self._keep_groups.entry
+        if entry is None or entry.wanted == self._local.routes.ring.keeps_groups:
+            return None
+        return entry.wanted
 
     def hash(self) -> bytes:
         """Names the set, entries that were taken back included; empty if there are none."""
-        entries = [*self._sorted(), self._regroup] if self._regroup else self._sorted()
+        entries = [*self._sorted(), *filter(None, (self._regroup.entry, self._keep_groups.entry))]
         if not entries:
             return b""
         return blake2b(msgspec.msgpack.encode(entries), digest_size=8).digest()
@@ -79,24 +115,20 @@ class Staging:
         """Stage a change."""
         self._put((change.node,), change)
 
-    def stage_regroup(self) -> None:
-        """Stage a regrouping."""
-        self._put_regroup(wanted=True)
+    def stage_regroup(self, *, keep: bool | None) -> None:
+        """Stage a regrouping, as `StageRegroup` describes it."""
+        self._regroup.put(wanted=keep is not False)
+        if keep is not None:
+            self._keep_groups.put(wanted=keep)
         for peer in self._local.routes.others:
             self.tell(peer)
 
-    def _put_regroup(self, *, wanted: bool) -> None:
-        stamp = self._ballots.above(self._regroup.stamp if self._regroup else NO_BALLOT)
-        self._keep_regroup(StagedRegroup(self._local.routes.epoch, stamp, wanted))
-
-    def _keep_regroup(self, entry: StagedRegroup) -> None:
-        self._last_regroup = entry
-        self._outbox.note(REGROUP, msgspec.msgpack.encode(entry))
-
     def clear(self) -> None:
         """Take all staged changes back."""
-        if self._regroup:
-            self._put_regroup(wanted=False)
+        if self._regroup.entry:
+            self._regroup.put(wanted=False)
+        if self._keep_groups.entry:
+            self._keep_groups.put(wanted=self._local.routes.ring.keeps_groups)
         self._put(tuple(self._entries), None)
 
     def _put(self, nodes: tuple[NodeId, ...], change: Change | None) -> None:
@@ -127,14 +159,14 @@ class Staging:
 
     def tell(self, node: NodeId) -> None:
         """Send the set to a member that has another one."""
-        self._outbox.send(node, StagedTold(self._sorted(), self._regroup))
+        keep_groups = (
+            self._keep_groups.entry if self._local.protocol >= PLACEMENT_PROTOCOL else None
+        )
+        self._outbox.send(node, StagedTold(self._sorted(), self._regroup.entry, keep_groups))
 
     def on_staged_told(self, sender: NodeId, told: StagedTold) -> None:
         """A member sends its set: take over its later entries, and send it ours."""
-        regroup = told.regroup
-        current = regroup is not None and regroup.epoch == self._local.routes.epoch
-        if regroup and current and (self._regroup is None or regroup > self._regroup):
-            self._keep_regroup(regroup)
+        outdated = [self._regroup.merge(told.regroup), self._keep_groups.merge(told.keep_groups)]
         before = self.hash()
         for entry in told.entries:
             known = self._entries.get(entry.node)
@@ -149,7 +181,7 @@ class Staging:
             for entry in self._entries.values()
             if entry.stamp > theirs.get(entry.node, NO_BALLOT)
         )
-        if any(newer) or (current and regroup != self._regroup):
+        if any(newer) or any(outdated):
             self.tell(sender)
 
     def check_invariants(self) -> None:

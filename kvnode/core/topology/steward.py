@@ -42,7 +42,12 @@ from kvnode.protocol.messages import (
     StagedNow,
     StageRegroup,
 )
-from kvnode.protocol.requests import REGROUP_PROTOCOL, REGROUP_TOO_EARLY, Racks
+from kvnode.protocol.requests import (
+    PLACEMENT_PROTOCOL,
+    PLACEMENT_TOO_EARLY,
+    REGROUP_PROTOCOL,
+    REGROUP_TOO_EARLY,
+)
 from kvnode.protocol.ring import Member, Ring, majority
 from kvnode.protocol.types import Address, Millis, NodeId
 
@@ -93,7 +98,8 @@ class Steward:
         """Why the last proposal failed. The same reason is not told twice for one ring."""
         self._due_since: Millis = 0.0
         """Since when the next ring has been due; 0 while none is."""
-        self._planned: tuple[tuple[Ring, tuple[Change, ...], Racks, bool], Plan] | None = None
+        self._planned: dict[bool, tuple[object, Plan]] = {}
+        """The last plan with `fewest_moves` and the last one without, each after its inputs."""
         self._next: Millis = 0.0
         self._absent: frozenset[NodeId] = frozenset()
         """Takers that are down, as the last event said."""
@@ -137,10 +143,12 @@ class Steward:
             return self._refuse(client, ask.rid, Error.INVALID, text, "kvctl node ls")
         if local.protocol < REGROUP_PROTOCOL:
             return self._refuse(client, ask.rid, Error.REFUSED, REGROUP_TOO_EARLY, "kvctl status")
+        if ask.keep is not None and local.protocol < PLACEMENT_PROTOCOL:
+            return self._refuse(client, ask.rid, Error.REFUSED, PLACEMENT_TOO_EARLY, "kvctl status")
         if self.timed:
             text = "partitions are still moving, or a member is leaving"
             return self._refuse(client, ask.rid, Error.CONFLICT, text, "kvctl wait ring-ready")
-        self._staging.stage_regroup()
+        self._staging.stage_regroup(keep=ask.keep)
         return self._tell_staged(client, ask.rid)
 
     def on_clear(self, client: Address, ask: ClearStaged) -> None:
@@ -150,26 +158,37 @@ class Steward:
 
     def _tell_staged(self, client: Address, rid: int) -> None:
         staging, epoch = self._staging, self._local.routes.epoch
-        self._outbox.ack(client, StagedNow(rid, epoch, staging.changes(), staging.regroups()))
+        staged = StagedNow(
+            rid=rid,
+            epoch=epoch,
+            changes=staging.changes(),
+            regroup=staging.regroups(),
+            keep_groups=staging.keeps_groups(),
+        )
+        self._outbox.ack(client, staged)
 
-    def _plan(self, racks: Racks) -> Plan:
+    def _plan(self, request: AskPlan | CommitPlan) -> Plan:
         """The plan for the present ring and staged changes. It is kept, because planning takes a
         second in a cluster of a thousand members.
         """
         ring, changes = self._local.routes.ring, self._staging.changes()
-        regroup = self._staging.regroups()
-        inputs = ring, changes, racks, regroup
-        if self._planned is None or self._planned[0] != inputs:
-            self._planned = inputs, plan_of(ring, changes, racks, regroup=regroup)
-        return self._planned[1]
+        regroup, keep = self._staging.regroups(), self._staging.keeps_groups()
+        racks, fewest = request.racks, request.fewest_moves
+        inputs = ring, changes, racks, regroup, keep
+        if fewest not in self._planned or self._planned[fewest][0] != inputs:
+            plan = plan_of(
+                ring, changes, racks, regroup=regroup, keep_groups=keep, fewest_moves=fewest
+            )
+            self._planned[fewest] = inputs, plan
+        return self._planned[fewest][1]
 
     def on_ask_plan(self, client: Address, ask: AskPlan) -> None:
         """An operator asks what a commit would do."""
-        self._outbox.send(client, Planned(ask.rid, self._plan(ask.racks)))
+        self._outbox.send(client, Planned(ask.rid, self._plan(ask)))
 
     def on_commit(self, client: Address, ask: CommitPlan) -> None:
         """An operator commits a plan: propose it, unless it is no longer the present plan."""
-        plan = self._plan(ask.racks)
+        plan = self._plan(ask)
         ring = self._local.routes.ring
         if ring.branch and ring.branch == branch_of(ask.plan):
             # The same commit came to another node before, and began this branch.
@@ -180,6 +199,8 @@ class Steward:
                 f"another"
             )
             return self._refuse(client, ask.rid, Error.CONFLICT, text, "kvctl cluster plan")
+        if plan.keep_groups and self._local.protocol < PLACEMENT_PROTOCOL:
+            return self._refuse(client, ask.rid, Error.REFUSED, PLACEMENT_TOO_EARLY, "kvctl status")
         joins = any(change.kind == ChangeKind.JOIN for change in plan.changes)
         if joins and self._local.standing.restoring:
             hint = "commit after the restore, or take the join back with kvctl cluster clear"

@@ -237,6 +237,7 @@ def world_of(case: Case, library: Library, tell: Tell | None = None) -> World:
         ),
         tell=tell,
         upgrading=upgrades(case),
+        placement=case.placement,
     )
     world.native = library(world)
     return world

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from kvnode.config import Settings
 from kvnode.protocol import faults as inside
+from kvnode.protocol.ring import SPREAD
 from kvnode.protocol.types import ALL, DEFAULT, NodeId
 
 ANY_NODE, AN_OWNER, EITHER = "any", "owner", "either"
@@ -137,6 +138,8 @@ class Reshape(Struct, frozen=True, kw_only=True):
     """The node that joins, leaves or is replaced."""
     new: str = ""
     """For `replace`: the node that takes its places."""
+    keep: bool | None = None
+    """For `regroup`: whether the placement `groups` begins or ends."""
 
 
 class Case(Struct, frozen=True, kw_only=True):
@@ -169,6 +172,8 @@ class Case(Struct, frozen=True, kw_only=True):
     crowd: int = 0
     """How many further clients come at once (`mixed/crowd.py`)."""
     request_memory_bytes: int = Settings().request_memory_bytes
+    placement: str = SPREAD
+    """That of the first ring."""
 
     @property
     def calm(self) -> bool:

@@ -16,6 +16,7 @@ from random import Random
 from msgspec import Struct
 from msgspec.structs import replace
 
+from kvnode.protocol.ring import GROUPED, SPREAD
 from kvnode.sim.cases.case import (
     DYNAMODB,
     EITHER,
@@ -111,6 +112,7 @@ def draw(
     reshape: bool = False,
     clients: str = NATIVE,
     seconds: int | None = None,
+    placement: str = SPREAD,
 ) -> Case:
     """The case of a seed. With `reshape` the shape of the cluster changes, whatever the profile
     says. `seconds` takes the place of `minutes`.
@@ -128,7 +130,7 @@ def draw(
         else []
     )
     if reshape and clients == MIXED:
-        changes = _with_regrouping(derive(seed, "regroups"), changes, lasts_ms)
+        changes = _with_regrouping(derive(seed, "regroups"), changes, lasts_ms, placement)
     replaced = any(one.kind == "replace" for one in changes)
     load = Load(
         clients=shape.choice((3, 8, 16)),
@@ -147,13 +149,7 @@ def draw(
     )
     faults += _on_newcomers(change, changes) if faults else []
     if wiped and not replaced:
-        victim = f"n{shape.randint(1, nodes)}"
-        at_ms = shape.randrange(lasts_ms // 4, lasts_ms // 2)
-        faults.append(
-            PlannedFault(
-                at_ms=at_ms, lasts_ms=shape.randint(500, 5_000), kind="wipe", nodes=(victim,)
-            )
-        )
+        faults.append(_wipe(shape, nodes, lasts_ms))
     faults = [replace(f, at_ms=f.at_ms // pace, lasts_ms=f.lasts_ms // pace) for f in faults]
     ops = () if clients == MIXED else PLANS[clients](derive(seed, "operations"), load, runs_ms)
     if clients in (TRANSACTIONS, DYNAMODB, GROUPS) and weather.kinds:
@@ -168,8 +164,16 @@ def draw(
         ops=ops,
         faults=tuple(sorted(faults, key=lambda fault: fault.at_ms)),
         changes=tuple(replace(one, at_ms=one.at_ms // pace) for one in changes),
+        placement=placement,
     )
     return _with_native_clients(case, weather) if clients in (NATIVE, MIXED) else case
+
+
+def _wipe(rng: Random, nodes: int, lasts_ms: int) -> PlannedFault:
+    """The loss of a disk, in the second quarter of a run."""
+    victim = f"n{rng.randint(1, nodes)}"
+    at_ms = rng.randrange(lasts_ms // 4, lasts_ms // 2)
+    return PlannedFault(at_ms=at_ms, lasts_ms=rng.randint(500, 5_000), kind="wipe", nodes=(victim,))
 
 
 def _with_native_clients(case: Case, weather: Profile) -> Case:
@@ -184,7 +188,7 @@ def _with_native_clients(case: Case, weather: Profile) -> Case:
 def _mixed(case: Case, weather: Profile) -> Case:
     """A case with the operations of the mixed workload, and with faults and a join for its restore."""
     rng, second = derive(case.seed, "operations"), second_act(case.lasts_ms)
-    ring = ring_of(case.nodes, case.n, 16)
+    ring = ring_of(case.nodes, case.n, 16, placement=case.placement)
     ops, faults = plan_mixed(rng, case.load, case.lasts_ms, ring, calm=not weather.kinds)
     if weather.kinds:
         packets = tuple(op for op in ops if op.commands and op.at_ms < second and op.key != DURABLE)
@@ -226,12 +230,20 @@ def _with_new_disk(case: Case, weather: Profile) -> Case:
     return replace(case, changes=(*case.changes, change))
 
 
-def _with_regrouping(rng: Random, changes: list[Reshape], lasts_ms: int) -> list[Reshape]:
-    """In every other seed a regrouping comes before these changes, or among them."""
+def _with_regrouping(
+    rng: Random, changes: list[Reshape], lasts_ms: int, placement: str
+) -> list[Reshape]:
+    """In every other seed a regrouping comes before these changes, or among them. A cluster that
+    keeps groups withdraws that choice instead, and soon makes it again.
+    """
     if not rng.randrange(2):
         return changes
     regroup = Reshape(at_ms=rng.choice((100, rng.randrange(lasts_ms // 2))), kind="regroup")
-    return sorted([*changes, regroup], key=lambda change: change.at_ms)
+    added = [regroup]
+    if placement == GROUPED:
+        again_ms = regroup.at_ms + lasts_ms // 4
+        added = [replace(regroup, keep=False), replace(regroup, at_ms=again_ms, keep=True)]
+    return sorted([*changes, *added], key=lambda change: change.at_ms)
 
 
 def _on_newcomers(rng: Random, changes: list[Reshape]) -> list[PlannedFault]:

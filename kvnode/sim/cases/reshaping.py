@@ -85,12 +85,14 @@ class Operators:
             return
         stage: ClientRequest
         if change.kind == "regroup":
-            stage = StageRegroup(self._rid())
+            stage = StageRegroup(self._rid(), change.keep)
         else:
             stage = StageChange(self._rid(), KINDS[change.kind], NodeId(change.node), change.new)
         self._ask(via, stage, lambda told: self._staged(via, change, told))
 
     def _done(self, ring: Ring, change: Reshape) -> bool:
+        if change.keep is not None:
+            return ring.keeps_groups == change.keep
         if change.kind == "regroup":
             return not ring.moves and not plan_of(ring, (), regroup=True).ring.moves
         gone = change.node in ring.leaving or ring.member(NodeId(change.node)) is None

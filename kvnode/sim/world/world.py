@@ -30,7 +30,7 @@ from kvnode.protocol.messages import (
     StageChange,
     StagedNow,
 )
-from kvnode.protocol.ring import Member, Partition, Ring, partition_of
+from kvnode.protocol.ring import SPREAD, Member, Partition, Ring, partition_of
 from kvnode.protocol.types import Address, NodeId, Record
 from kvnode.sim.judge.check import Violation, check
 from kvnode.sim.judge.history import Op
@@ -49,14 +49,14 @@ LOOKS_EACH_MS = 10
 
 
 @lru_cache(maxsize=64)
-def ring_of(nodes: int, n: int, q: int, racks: int = 0) -> Ring:
+def ring_of(nodes: int, n: int, q: int, racks: int = 0, placement: str = SPREAD) -> Ring:
     """The founding ring of nodes n1, n2, ..., each on its own host."""
     names = [f"n{i}" for i in range(1, nodes + 1)]
     members = tuple(
         Member(NodeId(name), f"{name}:7000", name, f"rack{place % racks}" if racks else "")
         for place, name in enumerate(names)
     )
-    return found("sim", members, n, q)
+    return found("sim", members, n, q, placement=placement)
 
 
 class World(Ground):
@@ -74,6 +74,7 @@ class World(Ground):
         tell: Tell | None = None,
         upgrading: bool = False,
         racks: int = 0,
+        placement: str = SPREAD,
     ) -> None:
         """`founded` says that the disks are known to be new; otherwise the nodes have to find out.
 
@@ -87,7 +88,7 @@ class World(Ground):
         self.timeline = Timeline()
         self.trace = Trace(self.timeline, tell)
         self.network = Network(self.timeline, self.trace, derive(seed, "network"))
-        self.ring = ring_of(nodes, n, q, racks)
+        self.ring = ring_of(nodes, n, q, racks, placement)
         self.after_turn: list[Callable[[SimNode], None]] = []
         """Each is shown a machine that has had a turn."""
         self._around = Surroundings(

@@ -2,9 +2,25 @@
 
 from __future__ import annotations
 
-from kvnode.protocol.messages import AskPlan, ClearStaged, Error, Failed, StageRegroup
-from kvnode.protocol.requests import REGROUP_PROTOCOL
+from functools import partial
+
+import pytest
+
+from kvnode.protocol.messages import (
+    AskPlan,
+    ChangeKind,
+    ClearStaged,
+    CommitPlan,
+    Committed,
+    Error,
+    Failed,
+    StageChange,
+    StageRegroup,
+)
+from kvnode.protocol.requests import PLACEMENT_PROTOCOL, PLACEMENT_TOO_EARLY, REGROUP_PROTOCOL
+from kvnode.protocol.ring import PLACEMENTS
 from kvnode.sim.cases.reshaping import Watch
+from kvnode.sim.world.world import World
 from tests.harness.sim.reshaping import committed, filled, read_back, until_shaped
 
 
@@ -54,3 +70,76 @@ def test_it_is_refused_beside_an_older_member():
 
     reply = ask(world, "n1", StageRegroup)
     assert isinstance(reply, Failed) and reply.error == Error.REFUSED
+
+
+def choose(world, via, *, keep):
+    return ask(world, via, partial(StageRegroup, keep=keep))
+
+
+def staged_choices(world):
+    return {ask(world, name, AskPlan).plan.keep_groups for name in world.nodes}
+
+
+def stage_join(world, name):
+    world.add(name)
+    world.run(3_000)
+    ask(world, "n1", partial(StageChange, kind=ChangeKind.JOIN, node=name))
+
+
+def test_kept_groups_outlast_restarts_and_a_join_until_they_are_withdrawn():
+    world = filled(nodes=5)
+    watch = Watch(world)
+    assert choose(world, "n1", keep=True).keep_groups
+    world.run(100)
+    committed(world, "n2")
+    until_shaped(world)
+    world.crash(*world.names)
+    world.restart(*world.names)
+
+    stage_join(world, "n6")
+    committed(world, "n1")
+    until_shaped(world)
+    assert len(set(map(frozenset, world.ring.owners))) == 2
+    read_back(world, "n6")
+    assert not watch.found
+
+    choose(world, "n3", keep=False)
+    committed(world, "n3")
+    world.run(100)
+    assert not world.ring.keeps_groups and not world.ring.moves
+
+
+@pytest.mark.parametrize("placement", PLACEMENTS)
+def test_a_staged_placement_spreads_and_can_be_cleared(placement):
+    world, keep = World(1, placement=placement), placement == "spread"
+    world.crash("n2", "n3")
+    choose(world, "n1", keep=keep)
+    world.crash("n1")
+    world.restart("n1", "n2", "n3")
+    world.run(30_000)
+    assert staged_choices(world) == {keep}
+
+    ask(world, "n2", ClearStaged)
+    world.run(100)
+    assert staged_choices(world) == {None}
+
+
+def test_groups_are_neither_staged_nor_committed_beside_an_older_member():
+    world = filled(keys=0)
+    choose(world, "n1", keep=True)
+    plan = ask(world, "n1", AskPlan).plan
+    world.node("n1").local.protocol = PLACEMENT_PROTOCOL - 1
+
+    assert choose(world, "n1", keep=True).message == PLACEMENT_TOO_EARLY
+    commit = partial(CommitPlan, plan=plan.id, timeout_ms=1_000)
+    assert ask(world, "n1", commit).message == PLACEMENT_TOO_EARLY
+
+
+def test_a_plan_of_the_fewest_moves_is_committed_only_as_such():
+    world = World(1, nodes=5, placement="groups")
+    stage_join(world, "n6")
+    plan = ask(world, "n1", partial(AskPlan, fewest_moves=True)).plan
+    commit = partial(CommitPlan, plan=plan.id, timeout_ms=1_000)
+
+    assert ask(world, "n1", commit).error == Error.CONFLICT
+    assert isinstance(ask(world, "n1", partial(commit, fewest_moves=True)), Committed)
