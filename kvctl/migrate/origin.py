@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Mapping
+from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -19,6 +20,7 @@ FROM_AOF = (
     "If that Redis is gone, start redis-server --appendonly yes beside a copy of the appendonlydir"
 )
 ALLOW_STALE = "--allow-stale reads it as it is"
+UNKNOWN_TIME = "at an unknown time"
 _AOF_BASE = re.compile(r".+\.\d+\.base\.rdb(\.gz)?")
 _AOF_LOG = re.compile(r".+\.(\d+\.(base|incr)\.aof|aof\.manifest)(\.gz)?")
 
@@ -56,7 +58,7 @@ def describe_server(server: RedisServer) -> str:
     if _is_detached(server):
         event, field = "lost", "master_link_down_since_seconds"
     seconds = about.get(field, "")
-    when = _ago(int(seconds)) if seconds.isdecimal() else "at an unknown time"
+    when = _ago(int(seconds)) if seconds.isdecimal() else UNKNOWN_TIME
     return f"{name}, a replica that {event} its primary {when}"
 
 
@@ -70,8 +72,17 @@ def require_current_server(server: RedisServer) -> None:
 def describe_snapshot(about: Mapping[str, str]) -> str:
     """What an RDB file is, and how old."""
     what = "the base of an append-only file" if about.get("aof-base") == "1" else "an RDB file"
-    when = _ago(time.time() - int(about["ctime"])) if "ctime" in about else "at an unknown time"
+    when = _ago(time.time() - int(about["ctime"])) if "ctime" in about else UNKNOWN_TIME
     return f"{what} of {_product(about.get('valkey-ver'), about.get('redis-ver'))}, saved {when}"
+
+
+def describe_age(stated: object) -> str:
+    """How long ago the time is that an export states. Only ISO 8601 with a zone is believed."""
+    try:
+        moment = datetime.fromisoformat(str(stated))
+    except ValueError:
+        return UNKNOWN_TIME
+    return _ago(time.time() - moment.timestamp()) if moment.tzinfo else UNKNOWN_TIME
 
 
 def require_current_snapshot(about: Mapping[str, str], path: Path) -> None:

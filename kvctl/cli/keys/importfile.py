@@ -28,6 +28,7 @@ from kvctl.cli.keys import exportline, importtable
 from kvctl.cli.keys.exportfile import Seals, seal_in
 from kvctl.cli.keys.exportline import DECODER, Line, Members, excerpt, is_text, json_problem
 from kvctl.client.errors import Invalid
+from kvctl.migrate.origin import describe_age
 from kvctl.output import SPOOL_BYTES
 from kvnode.config.textfile import BOM, binary_format, encoding_of
 
@@ -97,13 +98,15 @@ class ImportEntry(NamedTuple):
 def entries(file: IO[bytes], name: str, note: Callable[[str], None]) -> Iterator[ImportEntry]:
     """The entries of a file. Raises `Invalid` if it cannot be imported.
 
-    note: is told what was assumed of the file.
+    note: is told what was assumed of the file, and the age of an export.
     """
     with _opened(file) as source:
         read, check_first = _form(source, name, note)
         if check_first or file.seekable():
             for _ in read(source.text()):
                 continue
+        if header := seal_in(source.text().readline(PIECE_CHARS).strip(_SPACE)):
+            note(f"reading an export of kvctl, written {describe_age(header.get('created_at'))}")
         yield from read(source.text(last=True))
 
 

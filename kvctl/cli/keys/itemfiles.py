@@ -4,12 +4,15 @@ Promises: a folder is checked against its manifest before any item is used. Neve
 manifest names outside the folder.
 
     manifest-files.json    a line for each data file, with its name and its number of items
+    manifest-summary.json  only from AWS: the time at which the table held these items
     data/*.json.gz
 """
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -18,8 +21,11 @@ from kvctl.cli.keys.exportfile import output_file
 from kvctl.cli.keys.exportline import excerpt
 from kvctl.cli.keys.importfile import text_lines
 from kvctl.client.errors import Invalid
+from kvctl.migrate.origin import describe_age
 
 MANIFEST, DATA_FILE = "manifest-files.json", "data/items.json.gz"
+SUMMARY = "manifest-summary.json"
+SUMMARY_BYTES_MAX = 64 * 1024
 FORMAT = "--table reads a full export in DynamoDB JSON, with one item on each line"
 
 
@@ -69,6 +75,17 @@ def checked_files(path: Path) -> dict[Path, int]:
         if count and not any('"Item"' in line for _, line in lines_in(file)):
             raise Invalid(f"no line of {file} has an `Item`", FORMAT)
     return counts
+
+
+def describe_export(path: Path) -> str:
+    """What a checked file or folder is, and how old. An unreadable summary only hides the age."""
+    summary = None
+    if path.is_dir():
+        summary_file = next(path.rglob(MANIFEST)).with_name(SUMMARY)
+        with suppress(OSError, ValueError, RecursionError), summary_file.open("rb") as file:
+            summary = json.loads(file.read(SUMMARY_BYTES_MAX))
+    stated = summary.get("exportTime") if isinstance(summary, dict) else None
+    return f"an export of a DynamoDB table as it was {describe_age(stated)}"
 
 
 def _listed(folder: Path) -> dict[Path, int | None]:

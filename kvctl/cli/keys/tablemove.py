@@ -14,7 +14,13 @@ from itertools import islice
 from pathlib import Path
 
 from kvctl.cli.keys.figures import show_figures
-from kvctl.cli.keys.itemfiles import checked_files, lines_in, parse_item, write_items
+from kvctl.cli.keys.itemfiles import (
+    checked_files,
+    describe_export,
+    lines_in,
+    parse_item,
+    write_items,
+)
 from kvctl.cli.keys.progressbar import progress_bar
 from kvctl.cli.line.command import Ctl
 from kvctl.client.errors import Invalid
@@ -27,7 +33,9 @@ def import_items(ctl: Ctl, source: str, table: str, *, dry_run: bool) -> None:
     failed = 0
     with ExitStack() as stack:
         port = None if dry_run else stack.enter_context(closing(TablePort(ctl.client(), table)))
-        files = checked_files(_rereadable(source, stack))
+        path = _rereadable(source, stack)
+        files = checked_files(path)
+        ctl.note(f"reading {describe_export(path)}")
         total = sum(files.values())
         if not total:
             ctl.note("the export is empty")

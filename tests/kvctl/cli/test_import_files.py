@@ -7,6 +7,7 @@ import io
 import json
 import stat
 from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -298,3 +299,16 @@ def test_an_export_that_fails_leaves_the_earlier_file(tmp_path: Path) -> None:
 def test_any_pairs_in_any_form_are_read_back(tmp_path: Path) -> None:
     for seed in range(400):
         fuzz_import(seed, tmp_path)
+
+
+@pytest.mark.parametrize("opened", [io.BytesIO, Pipe])
+def test_an_export_states_its_age_once(opened: type[io.BytesIO], tmp_path: Path) -> None:
+    write_export(str(tmp_path / "f"), b"", [json.loads(ONE)])
+    text = (tmp_path / "f").read_text()
+    written = json.loads(text.splitlines()[0])["created_at"]
+    earlier = (datetime.now(UTC) - timedelta(days=3)).isoformat()
+    for stated, age in (earlier, "3d00h ago"), ("lately", "at an unknown time"):
+        notes: list[str] = []
+        file = opened(gzip.compress(text.replace(written, stated).encode("utf-16")))
+        assert len(list(entries(file, "f", notes.append))) == 1
+        assert notes == [f"reading an export of kvctl, written {age}"]

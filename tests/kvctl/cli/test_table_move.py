@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from configparser import ConfigParser
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -11,7 +12,7 @@ from typing import Any
 import boto3
 import pytest
 
-from kvctl.cli.keys.itemfiles import DATA_FILE, checked_files, write_items
+from kvctl.cli.keys.itemfiles import DATA_FILE, SUMMARY, checked_files, describe_export, write_items
 from kvctl.client.errors import Invalid
 from kvctl.credentials import ADMIN_IDENTITY
 from tests.conftest import Kvctl
@@ -69,6 +70,26 @@ def test_an_incomplete_folder_is_refused(tmp_path: Path) -> None:
     (tmp_path / DATA_FILE).unlink()
     with pytest.raises(Invalid, match="the export lacks"):
         checked_files(tmp_path)
+
+
+def test_an_export_of_aws_states_its_age(kvctl: Kvctl, tmp_path: Path) -> None:
+    folder = tmp_path / "AWSDynamoDB" / "0123-abcd"
+    write_items(f"{folder}/", [{}], keep_permissions=False)
+    moment = datetime.now(UTC) - timedelta(days=3)
+    summary = {"exportTime": f"{moment:%Y-%m-%dT%H:%M:%S}.000Z", "itemCount": 1}
+    (folder / SUMMARY).write_text(json.dumps(summary, indent=2), "utf-8-sig")
+    ran = kvctl("import", str(folder.parent), "--table", "orders", "--dry-run")
+    assert ran.code == 0 and "DynamoDB table as it was 3d00h ago" in ran.errors
+
+
+@pytest.mark.parametrize(
+    "summary", [b"", b"\xff", b"[]", b'{"exportTime": 1}', b'{"exportTime": "2020-11-04T07:28"}']
+)
+def test_no_age_is_guessed(summary: bytes, tmp_path: Path) -> None:
+    write_items(str(tmp_path), [{}], keep_permissions=False)
+    assert describe_export(tmp_path).endswith("at an unknown time")
+    (tmp_path / SUMMARY).write_bytes(summary)
+    assert describe_export(tmp_path).endswith("at an unknown time")
 
 
 def test_random_exports_are_read_back_or_refused(tmp_path: Path) -> None:
