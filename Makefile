@@ -36,7 +36,7 @@ LIVE := tests/live tests/net tests/auth/test_secure_cluster.py tests/releases/te
 	$(patsubst %,tests/manual/test_%.py,tutorial tours) \
 	$(patsubst %,tests/console/test_%.py,editor monkey diagnosis elements data hostile live acting browser app sampler play) \
 	$(patsubst %,tests/kvctl/cli/test_%.py,contract every_value formats stopping copies) \
-	$(patsubst %,tests/shell/test_%.py,disk_faults rebuild sqlite_damage sqlite_leaves sqlite_crashes)
+	$(patsubst %,tests/shell/test_%.py,disk_faults rebuild sqlite_damage sqlite_leaves)
 
 QUICK := $(addprefix tests/,core protocol fronts tables backup kvctl/render test_layers.py \
 	shell/test_engine_model.py console/test_snapshots.py)
