@@ -28,7 +28,7 @@ PARTS = {
     "front door": ("kvnode/fronts/", "shell/doors"),
     "decode and encode": ("protocol/codec",),
     "transport": ("shell/transport", "shell/unread", "shell/sharing", "zmq/"),
-    "replica or acceptor": ("requests/replica", "registers/acceptor", "on_glance "),
+    "replica or acceptor": ("requests/replica", "registers/acceptor", "requests/readanswers"),
     "coordinator": ("core/requests/", "core/registers/"),
     "memtable, hash tree, log row": ("shell/disk/", "shell/sqlite/"),
     "background": ("core/healing/", "core/liveness/", "core/topology/", "core/operations/"),

@@ -24,6 +24,9 @@ RESERVATION_MS_MAX = 120_000
 MEASURED_KEYS = 8
 """Values that are loaded at once to learn their size. Where none can be large, so many stand for all."""
 
+FETCHES_AT_ONCE, FETCHED_BYTES_MAX = 4, 4 * 1024 * 1024
+"""A batched read reserves this part of the pool `steps` for records of foreign keys, and at most these bytes."""
+
 UNMEASURED_BYTES_MAX = 6 * 1024 * 1024
 """The values after which an owner loads no more for one message of a node that does not own them."""
 

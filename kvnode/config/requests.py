@@ -55,18 +55,19 @@ FORWARD_CONTENDED_MS = 2_000
 LAST_CALL_MS = 200
 """A read that cannot do without a silent owner asks it after all. It is refused after this time."""
 
-GLANCE_MS = 200
-"""Gets whose owners have not confirmed a glance after this time are read in full."""
+READ_BATCH_MS, LARGE_READ_BATCH_MS = 200, 800
+"""Keys whose owners have not answered a batched read after this time are read in full; and the time for a
+batch with a large value."""
 
-HURRIED_MS = 5 * GLANCE_MS
-"""A get with no more time than this is read in full at once: a glance in vain would cost it too much.
+HURRIED_MS = 5 * READ_BATCH_MS
+"""A get with no more time than this is read in full at once: a batch in vain would cost it too much.
 """
 
 EVERYONE_MS = 1_000
-"""For how long digest reads of registers ask all owners, once one has promised more than this node."""
+"""For how long batched reads of registers ask all owners, once one has promised more than this node."""
 
-GLANCE_KEYS_MAX = 512
-"""Keys in one glance. Further gets of the turn begin another one."""
+READ_BATCH_KEYS_MAX = 512
+"""Keys in one batched read. Further gets of the turn begin another one."""
 
 BATCH_KEYS_MAX = 512
 """Keys in one batch of writes. Further writes of the turn begin another one."""

@@ -146,7 +146,7 @@ class Node:
     def _register(self, every: Mechanisms) -> None:
         """All mechanisms, in the order of their ticks."""
         local, registering = self._local, self._registering
-        every.add(local.peers, self.admission.overload, self._glances, self._reader, quick=True)
+        every.add(local.peers, self.admission.overload, self._batch_reads, self._reader, quick=True)
         every.add(registering.staging, quick=True)
         every.add(self._writer, self._forwarder, local.members, self._proposer, quick=True)
         every.add(local, local.activity, self._reception.transactions, self.snapshots)
@@ -160,6 +160,7 @@ class Node:
         queue = self._reception.transactions.queue
         every.add(queue, queue.forwarding)
         every.add(local.questions, self._requesting.replica, self._requesting.scanner)
+        every.add(self._reception.read_answers)
         every.add(self._rerouting, self._losses, self.fault_desk, self._restorer)
 
     def _wire_requests(self) -> None:
@@ -229,7 +230,7 @@ class Node:
         self._reception: Reception = Reception(
             self._local, self._requesting, self._registering, self._notifications.publisher
         )
-        self.admission, self._glances = self._reception.admission, self._reception.glances
+        self.admission, self._batch_reads = self._reception.admission, self._reception.batch_reads
         self.scripts = self._reception.transactions.scripts
         self._whole_values = self._reception.transactions.whole_values
 

@@ -5,8 +5,8 @@ Promises: a request goes to exactly one mechanism, which answers it. Never: answ
     too much to do, no room `admission/checks.py`
     a key of transactions   the commit queue, for a plain command (`transactions/queue.py`)
     a large value           waits for memory (`admission/largevalues.py`)
+    most gets               `requests/batchreads.py`, which hands back what it cannot answer
     a key of other owners   `requests/forwarder.py`, but for most strong writes (`registers/remote.py`)
-    most gets               `requests/glances.py`, which hands back what it cannot answer
     mode `strong`           `registers/intake.py`
     a register, otherwise   `keyspace.py`
     all others              `requests/reader.py`, `requests/writer.py`
@@ -25,16 +25,19 @@ from kvnode.core.admission.largevalues import LargeValues
 from kvnode.core.admission.overload import Overload
 from kvnode.core.keyspace import Keyspace
 from kvnode.core.registers.wiring import Registering
-from kvnode.core.requests.glances import Glances
+from kvnode.core.requests.batchreads import BatchReads
+from kvnode.core.requests.readanswers import ReadAnswers
 from kvnode.core.requests.wiring import Requesting
 from kvnode.core.state.demand import expected_bytes
 from kvnode.core.state.dispatch import Handled, from_client, from_node
 from kvnode.core.state.local import Local
+from kvnode.core.state.memory import RequestId
 from kvnode.core.state.ports import Publishes
 from kvnode.core.tasks.scheduler import Tasks
 from kvnode.core.transactions.coordinator import Transactions
 from kvnode.protocol.messages import Failed, Get, Got, Put, Stale, Transact, Written
 from kvnode.protocol.redis.databases import TABLES_HEADER
+from kvnode.protocol.replication import FETCHING_PROTOCOL
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.transactions import FORWARDING_PROTOCOL
 from kvnode.protocol.types import EVENTUAL, STRONG, Address, NodeId
@@ -57,13 +60,14 @@ class Reception:
         self._intake = registering.intake
         self._remote = registering.proposer.remote
         self.keyspace = Keyspace(local, self._on_request)
-        self.glances = Glances(local, self._read_again)
+        self.batch_reads = BatchReads(local, self._forwarder, self._read_again)
+        self.read_answers = ReadAnswers(local, self._take_over)
         self.tasks = Tasks(local, self._on_own)
         self.transactions = Transactions(
             local,
             self.tasks,
             settled=partial(registering.proposer.wake, settled=True),
-            read_list=self.glances.takes_list,
+            read_list=self.batch_reads.takes_list,
             publisher=publisher,
             stage=registering.staging.begin,
         )
@@ -72,7 +76,7 @@ class Reception:
         proposer = registering.proposer
         self._sealing: list[tuple[Sized, Callable[[], None]]] = [
             (proposer.batches.confirming, proposer.batches.accept_confirmed),
-            (self.glances.filling, self.glances.seal),
+            (self.batch_reads.filling, self.batch_reads.seal),
             (self._writer.batches.filling, self._writer.batches.seal),
             (proposer.filling, proposer.seal),
             (proposer.batches.filling, proposer.batches.seal),
@@ -85,7 +89,7 @@ class Reception:
             self._writer.batches,
             self._forwarder,
             registering.proposer,
-            self.glances,
+            self.batch_reads,
         )
         self._overload = Overload(local, self._writer, awaited)
         self.admission = Admission(local, self._overload, begin=self.on_put, forward=self._forward)
@@ -105,7 +109,7 @@ class Reception:
     def rows_for_nodes(self) -> tuple[Handled, ...]:
         """The messages of members, and their handlers."""
         return (
-            from_node(Get, self.on_get),
+            from_node(Get, self._on_forwarded_get),
             from_node(Put, self.on_put),
             from_node(Got, self.on_answer),
             from_node(Written, self.on_answer),
@@ -114,34 +118,54 @@ class Reception:
 
     def _take_gets(self, sender: Address, messages: Sequence[Any]) -> Sequence[Any]:
         gets = [message for message in messages if type(message) is Get]
-        crowded = self._overload.pressed or self.glances.load + len(gets) > config.PENDING_MAX
+        crowded = self._overload.pressed or self.batch_reads.load + len(gets) > config.PENDING_MAX
         if crowded or not are_stored_keys(gets):
             return messages
-        left = self.glances.takes(sender, gets)
+        left = self.batch_reads.takes(sender, gets)
         return (
             left + [ask for ask in messages if type(ask) is not Get]
             if messages[len(gets) :]
             else left
         )
 
-    def on_get(self, sender: Address, ask: Get, *, glance: bool = True) -> None:
-        """A get of a client, or one that a member has forwarded."""
-        if ask.forwarded and ask.key < TABLES_HEADER:  # a key of a table may be that of a job
-            self._local.budget.forwarded += 1
-        if self._overload.pressed and glance and self.admission.takes(sender, ask):
-            return None
-        if self.glances.load >= config.PENDING_MAX:
-            return self._overload.refuse(sender, ask)
+    def on_get(self, sender: Address, get: Get) -> None:
+        """A get of a client or a task, or one that this node has taken over."""
+        if self._admits(sender, get) and self.batch_reads.takes(sender, [get]):
+            self._read_in_full(sender, get)
+
+    def _admits(self, sender: Address, get: Get) -> bool:
+        """False if a get is refused, or waits for memory."""
+        if self._overload.pressed and self.admission.takes(sender, get):
+            return False
+        if self.batch_reads.load >= config.PENDING_MAX:
+            self._overload.refuse(sender, get)
+            return False
         may_be_large = self._allows_large or self._large_work or self._local.caches.budgets
-        if may_be_large and glance and self._large.takes(sender, ask):
-            return None
+        return not (may_be_large and self._large.takes(sender, get))
+
+    def _on_forwarded_get(self, sender: NodeId, get: Get) -> None:
+        """Its sender has found no agreement, unless it is too old to try. That is tried again only for a
+        large value, which a full read would bring from every owner.
+        """
+        local = self._local
+        if get.key < TABLES_HEADER:  # a key of a table may be that of a job
+            local.budget.forwarded += 1
+        if self._admits(sender, get):
+            is_large = RequestId(sender, get.rid) in local.memory.steps.held
+            compares = is_large or local.protocol < FETCHING_PROTOCOL
+            if not compares or self.batch_reads.takes(sender, [get]):
+                self._read_in_full(sender, get)
+
+    def _take_over(self, sender: NodeId, gets: list[Get]) -> None:
+        for get in self.admission.arrived(sender, gets):
+            self.on_get(sender, get)
+
+    def _read_in_full(self, sender: Address, ask: Get) -> None:
         routes, mode = self._local.routes, ask.mode
         partition = hash_slot(ask.key) >> routes.shift
         peers = (routes.peers if mode == EVENTUAL else routes.asked)[partition]
         if peers is None:
             return self._forwarder.on_request(sender, ask)
-        if glance and not self.glances.takes(sender, [ask]):
-            return None
         if mode == STRONG:
             return self._intake.on_request(sender, ask, partition)
         if not ask.force and self._outbox.any_registers and self.keyspace.takes(sender, ask):
@@ -151,15 +175,15 @@ class Reception:
     def _after_waiting(self, sender: Address, request: Get | Put) -> None:
         if isinstance(request, Put):
             return self.on_put(sender, request)
-        return self._read_again(sender, request, glance=True)
+        return self._read_again(sender, request, anew=True)
 
-    def _read_again(self, sender: Address, ask: Get, *, glance: bool = False) -> None:
+    def _read_again(self, sender: Address, ask: Get, *, anew: bool = False) -> None:
         """Go on with a get. If the key has gone to others meanwhile, who forwarded the get is told so."""
         routes = self._local.routes
         partition = routes.partition(ask.key)
-        if ask.forwarded and routes.peers[partition] is None:
+        if ask.forwarded and isinstance(sender, str) and routes.peers[partition] is None:
             return self._outbox.send(sender, Stale(ask.rid, routes.since[partition]))
-        return self.on_get(sender, ask, glance=glance)
+        return self.on_get(sender, ask) if anew else self._read_in_full(sender, ask)
 
     def on_put(self, sender: Address, ask: Put, may_queue: bool = True) -> None:
         """A put of a client, or one that a member has forwarded."""
@@ -207,9 +231,8 @@ class Reception:
         self._forwarder.on_request(sender, put, self._local.contention.quick_owners(put.key))
 
     def take_list(self, client: Address, requests: Sequence[Any]) -> Sequence[Any]:
-        """Do for a client's requests what is done for all at once. Returns those that are left: keys of
-        others are forwarded, and digest reads take most gets. The records that puts will write over are
-        read by one statement.
+        """Do for a client's requests what is done for all at once. Returns those that are left: batched
+        reads take most gets. The records that puts will write over are read by one statement.
         """
         if len(requests) == 1:
             return requests
@@ -218,9 +241,6 @@ class Reception:
         kinds = set(map(type, requests))
         if Get in kinds:
             requests = self._take_gets(client, requests)
-            may_forward = requests and self._local.routes.sole_peers is None and kinds <= {Get, Put}
-            if may_forward and not self._overload.pressed and are_stored_keys(requests):
-                requests = self._forwarder.takes(client, requests)
         if Put in kinds and self._outbox.any_records:
             keys = [ask.key for ask in requests if type(ask) is Put and ask.mode != STRONG]
             self._local.store.prefetch(keys)

@@ -57,8 +57,8 @@ from kvnode.protocol.repair import (
 from kvnode.protocol.replication import (
     BatchAnswer,
     ExplainReplica,
-    Glance,
-    Glanced,
+    ReadBatch,
+    ReadBatchAnswer,
     ReadReplica,
     ReplicaExplained,
     ReplicaRead,
@@ -160,8 +160,8 @@ from kvnode.protocol.wire import Blob, Condition, Count, Error, Rid, Text, Token
 Message: TypeAlias = (
     ClientRequest
     | ClientReply
-    | Glance
-    | Glanced
+    | ReadBatch
+    | ReadBatchAnswer
     | WriteBatch
     | PrepareRegisters
     | ProposeRegisters
@@ -298,8 +298,6 @@ __all__ = [
     "FaultList",
     "Founder",
     "Get",
-    "Glance",
-    "Glanced",
     "Gossip",
     "Got",
     "HealFault",
@@ -323,6 +321,8 @@ __all__ = [
     "PrepareRegisters",
     "ProposeRegisters",
     "Put",
+    "ReadBatch",
+    "ReadBatchAnswer",
     "ReadHint",
     "ReadRegister",
     "ReadReplica",

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import Annotated, TypeAlias
 
-from msgspec import Meta, field
+from msgspec import Meta, Struct, field
 
 from kvnode import config
 from kvnode.protocol.consensus import COLUMN, Keys, Partitions, RegisterRow
 from kvnode.protocol.reports import NodeReport
-from kvnode.protocol.requests import ReplicaState, Row
+from kvnode.protocol.requests import Get, ReplicaState, Row
 from kvnode.protocol.rules import Checks, EpochRule, Role, Rules
 from kvnode.protocol.types import NodeId, WireKey
 from kvnode.protocol.wire import Blob, Count, Digest, Rid, Text, Tombstones, Wire
@@ -31,7 +31,34 @@ BUSY = "busy"
 in a moment."""
 
 
-class Glance(Wire, frozen=True, tag=101):
+FETCHING_PROTOCOL = 7
+"""The member protocol from which a `ReadBatch` may have keys that its sender does not own."""
+READ_COLUMN = Meta(max_length=config.READ_BATCH_KEYS_MAX)
+
+
+class Fetch(Struct, frozen=True, array_like=True, gc=False):
+    """The keys of a `ReadBatch` that its sender does not own. Their places follow those of the others."""
+
+    gets: Annotated[list[Get], READ_COLUMN]
+    """Those whose records and digests are wanted. The receiver takes over each that it names as differing."""
+    rids: Annotated[list[Rid], READ_COLUMN]
+    """The id under which it then answers."""
+    keys: Annotated[list[WireKey], READ_COLUMN]
+    """Further keys whose records and digests are wanted."""
+    compared: Annotated[list[WireKey], READ_COLUMN]
+    """Those of which only the digests are wanted."""
+    room: Count
+    """The most bytes of all records together."""
+
+
+class Fetched(Struct, frozen=True, array_like=True, gc=False):
+    """The digests and records that a `Fetch` wants. Those of differing keys mean nothing."""
+
+    digests: Annotated[list[Digest], READ_COLUMN]
+    records: Annotated[list[Blob], READ_COLUMN]
+
+
+class ReadBatch(Wire, frozen=True, tag=101):
     """Asks whether the receiver holds the same of these keys as the sender."""
 
     rules = Rules(Role.NODE, EpochRule.HANDLER)
@@ -40,29 +67,45 @@ class Glance(Wire, frozen=True, tag=101):
     epoch: Count
     """Of the whole ring. A node that holds another one confirms nothing."""
     mode: Annotated[int, Meta(ge=0, le=2)]
-    keys: Annotated[list[WireKey], Meta(max_length=config.GLANCE_KEYS_MAX)]
-    digests: Annotated[list[Digest], Meta(max_length=config.GLANCE_KEYS_MAX)]
+    keys: Annotated[list[WireKey], Meta(max_length=config.READ_BATCH_KEYS_MAX)]
+    digests: Annotated[list[Digest], Meta(max_length=config.READ_BATCH_KEYS_MAX)]
     """For each key the digest of its record, or in mode `strong` the ballot that it has accepted."""
-    vacant: Annotated[list[Count], Meta(max_length=config.GLANCE_KEYS_MAX)] = field(
+    vacant: Annotated[list[Count], Meta(max_length=config.READ_BATCH_KEYS_MAX)] = field(
         default_factory=list
     )
     """Places of registers without a value. These differ where the receiver has a live version."""
     everyone: bool = False
     """Whether all owners must confirm. Then a register may have promised more than it has accepted."""
+    fetch: Fetch | None = None
+
+    @property
+    def size(self) -> int:
+        """The number of all its keys."""
+        fetch = self.fetch
+        return len(self.keys) + (
+            len(fetch.gets) + len(fetch.keys) + len(fetch.compared) if fetch else 0
+        )
 
     def validate(self, sender: NodeId, checks: Checks) -> str:
+        if self.fetch is not None:
+            if len(self.fetch.gets) != len(self.fetch.rids):
+                return "not every get has one id"
+            if self.size > config.READ_BATCH_KEYS_MAX:
+                return f"it has more than {config.READ_BATCH_KEYS_MAX} keys"
         return "" if len(self.keys) == len(self.digests) else "not every key has one digest"
 
 
-class Glanced(Wire, frozen=True, tag=102):
+class ReadBatchAnswer(Wire, frozen=True, tag=102):
     """The same is held durably, except for the keys at these places of the question."""
 
     rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
-    differing: Annotated[list[Count], Meta(max_length=config.GLANCE_KEYS_MAX)]
+    differing: Annotated[list[Count], Meta(max_length=config.READ_BATCH_KEYS_MAX)]
     ahead: bool = False
     """Whether one of them differs only in that more may have been promised here."""
+    fetched: Fetched | None = None
+    """None also if the receiver holds another ring. Then it has taken over no get."""
 
 
 class ReadReplica(Wire, frozen=True, tag=40):

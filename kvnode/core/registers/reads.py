@@ -145,7 +145,7 @@ class RegisterReads:
     def _is_stuck(self, one: Round) -> bool:
         """Whether an owner is late, and the promises of the others are too old for a write under way."""
         age_ms = self._local.cluster_wall - time_to_wall(unpack_ballot(one.highest).time)
-        return bool(one.poll.waiting) and age_ms > config.GLANCE_MS
+        return bool(one.poll.waiting) and age_ms > config.READ_BATCH_MS
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""

@@ -4,17 +4,20 @@
 the put depends on what is there, and mints a new version. While its own disk commits, it sends the
 merged record to the other owners in a `WriteBatch`; `replica.py` takes it in there. The client is
 answered once W owners hold it on disk. For an owner that is out of reach a fallback keeps a hint,
-and in mode `eventual` that counts towards W. A get ends in `glances.py` if R owners hold the same.
+and in mode `eventual` that counts towards W. A get ends in `batchreads.py` if R owners hold the same.
 Otherwise `reader.py` asks them for their copies, and answers with the merge.
 
-Before that, `core/admission` refuses what is too much, and `forwarder.py` passes on what this node
-does not own.
+Before that, `core/admission` refuses what is too much, and `forwarder.py` passes on the puts and full
+reads of keys that this node does not own.
 
     writer.py       coordinates a put or delete
     batches.py      replicates the puts of one turn together
-    glances.py      answers many gets at once where the owners hold the same, in any mode
-    digests.py      what one owner holds of the keys of such a digest read
-    combining.py    makes one message for each peer of those reads, and of those puts
+    combining.py    makes one message for each peer of those batches
+    batchreads.py   answers many gets at once where the owners hold the same, in any mode
+    readplans.py    which owners such a read asks
+    readvotes.py    its keys, and the votes for each
+    readanswers.py  the owner's side of it
+    digests.py      what one owner holds of its keys
     reader.py       coordinates a get, or the read that a put needs first
     healer.py       replaces a damaged copy by the merge of what all other owners hold
     standins.py     finds a node that keeps a record for an owner out of reach

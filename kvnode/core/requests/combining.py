@@ -3,7 +3,7 @@
 Promises: each request gets the answer that it would have got alone. A request is never divided between two
 messages. Never: counts a vote, or sends anything.
 
-Digest reads and batches of puts count their votes for a set of owners. A large cluster has many such sets,
+Batches of puts count their votes for a set of owners. A large cluster has many such sets,
 and a message costs as much as several keys in it. So the requests for one peer are joined end to end:
 
     request 7: a b     request 8: c d     ─►    message 9: a b c d
@@ -13,15 +13,12 @@ and a message costs as much as several keys in it. So the requests for one peer 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TypeVar
 
 from kvnode import config
 from kvnode.core.state.deadlines import Deadlines
 from kvnode.core.state.questions import Asker
-from kvnode.protocol.messages import BatchAnswer, Glance, Glanced, WriteBatch
+from kvnode.protocol.messages import BatchAnswer, WriteBatch
 from kvnode.protocol.types import Millis, NodeId
-
-Request = TypeVar("Request", Glance, WriteBatch)
 
 
 class Combiner:
@@ -34,24 +31,10 @@ class Combiner:
         Invariant: each has a deadline."""
         self._deadlines = Deadlines()
 
-    def reads(self, peer: NodeId, requests: list[Glance], until: Millis) -> Iterator[Glance]:
-        """The messages for digest reads that differ only in their keys. Answers count until that time."""
-        for parts in _groups(requests, config.GLANCE_KEYS_MAX):
-            whole = parts[0]
-            if len(parts) > 1:
-                rid = self._remember(peer, parts, until)
-                whole = Glance(rid, whole.epoch, whole.mode, [], [], [], whole.everyone)
-                for part in parts:
-                    if part.vacant:
-                        whole.vacant.extend([len(whole.keys) + place for place in part.vacant])
-                    whole.keys.extend(part.keys)
-                    whole.digests.extend(part.digests)
-            yield whole
-
     def writes(
         self, peer: NodeId, requests: list[WriteBatch], until: Millis
     ) -> Iterator[WriteBatch]:
-        """The same for batches of puts that have one deadline."""
+        """The messages for batches of puts that have one deadline. Answers count until that time."""
         for parts in _groups(requests, config.BATCH_KEYS_MAX):
             whole = parts[0]
             if len(parts) > 1:
@@ -64,20 +47,11 @@ class Combiner:
                     whole.epochs.extend(part.epochs)
             yield whole
 
-    def _remember(self, peer: NodeId, parts: Sequence[Glance | WriteBatch], until: Millis) -> int:
+    def _remember(self, peer: NodeId, parts: Sequence[WriteBatch], until: Millis) -> int:
         rid = self._rids.next()
         self._parts[rid] = peer, [(part.rid, len(part.keys)) for part in parts]
         self._deadlines.add(rid, until)
         return rid
-
-    def read_answers(self, peer: NodeId, answer: Glanced) -> list[Glanced]:
-        """The answer to each digest read in a combined message; none for any other."""
-        if answer.rid not in self._parts:
-            return []
-        return [
-            Glanced(rid, _within(span, answer.differing), answer.ahead)
-            for rid, span in self._take(peer, answer.rid)
-        ]
 
     def write_answers(self, peer: NodeId, answer: BatchAnswer) -> list[BatchAnswer]:
         """The answer to each batch of puts in a message."""
@@ -116,9 +90,9 @@ class Combiner:
             assert not self._deadlines.lacking(self._parts), "a message is remembered for ever"
 
 
-def _groups(requests: list[Request], keys_max: int) -> list[list[Request]]:
+def _groups(requests: list[WriteBatch], keys_max: int) -> list[list[WriteBatch]]:
     """Requests in their order, in groups that fit one message."""
-    groups: list[list[Request]] = []
+    groups: list[list[WriteBatch]] = []
     room = 0
     for request in requests:
         if len(request.keys) > room:

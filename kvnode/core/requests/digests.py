@@ -1,4 +1,4 @@
-"""What one owner holds of the keys of a digest read (`glances.py`), as asker and as replica.
+"""What one owner holds of the keys of a batched read (`batchreads.py`), as coordinator and as replica.
 
 Promises: a key has a digest only if this node's copy is durable, readable, and all that a full read would
 look at. Never: sends anything.
@@ -6,7 +6,6 @@ look at. Never: sends anything.
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from itertools import compress, count
 from operator import itemgetter
 from typing import Any
@@ -30,6 +29,7 @@ from kvnode.core.values.consensus import (
 )
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import ABSENT, as_read
+from kvnode.protocol.types import QUORUM, STRONG
 
 accepted_in = itemgetter(ACCEPTED)
 _kind_in = itemgetter(0)
@@ -48,7 +48,7 @@ class OwnCopies(Struct, gc=False):
 
     digests: list[bytes]
     records: list[bytes]
-    """What a get is answered with. Only the asker has them."""
+    """What a get is answered with. Empty unless the copies may be `shown`."""
     unfit: set[int] = set()
     """Copies that need a full read."""
     ahead: set[int] = set()
@@ -56,24 +56,35 @@ class OwnCopies(Struct, gc=False):
     vacant: list[int] = []
     """Registers without a value, in order: their keys may have mode `eventual`."""
 
-    def part(self, start: int, end: int) -> OwnCopies:
-        """The copies from one place up to another."""
-        part = OwnCopies(self.digests[start:end], self.records[start:end])
-        if self.unfit or self.ahead or self.vacant:
-            places = range(start, end)
-            part.unfit = {place - start for place in self.unfit.intersection(places)}
-            part.ahead = {place - start for place in self.ahead.intersection(places)}
-            vacant = self.vacant[bisect_left(self.vacant, start) : bisect_left(self.vacant, end)]
-            part.vacant = [place - start for place in vacant]
-        return part
+    def spread(self, places: list[int], size: int) -> OwnCopies:
+        """These copies, at these places among so many keys. The other keys have None for a digest."""
+        digests: list[Any] = [None] * size
+        records = [b""] * size
+        for place, digest, record in zip(places, self.digests, self.records, strict=True):
+            digests[place], records[place] = digest, record
+        at = places.__getitem__
+        return OwnCopies(
+            digests,
+            records,
+            {*map(at, self.unfit)},
+            {*map(at, self.ahead)},
+            [*map(at, self.vacant)],
+        )
 
 
-def own_records(local: Local, keys: list[bytes], *, asking: bool) -> OwnCopies:
+def counts_in(local: Local, mode: int) -> bool:
+    """Whether this node's copies count in this mode, in all partitions."""
+    standing = local.standing
+    unsure = standing.voteless if mode == STRONG else mode == QUORUM and standing.recovering
+    return not unsure and not standing.refusal
+
+
+def own_records(local: Local, keys: list[bytes], *, shown: bool) -> OwnCopies:
     """The records of these keys. One that is strong here needs the full read."""
     outbox = local.outbox
     unsynced = outbox.unsynced
     read = outbox.read if unsynced else local.store.get
-    wall = local.cluster_wall if asking else 0
+    wall = local.cluster_wall if shown else 0
     digests: list[bytes] = []
     copies = OwnCopies(digests, [])
     for key in keys:
@@ -86,12 +97,12 @@ def own_records(local: Local, keys: list[bytes], *, asking: bool) -> OwnCopies:
         if unfit or (outbox.any_registers and strong_here(local, key)):
             copies.unfit.add(len(digests))
         digests.append(ABSENT if held is None else held.digest)
-        if asking:
+        if shown:
             copies.records.append(as_read(held, wall))
     return copies
 
 
-def own_registers(local: Local, keys: list[bytes], *, asking: bool) -> OwnCopies:
+def own_registers(local: Local, keys: list[bytes], *, shown: bool) -> OwnCopies:
     """The registers of these keys. The digest of one is the ballot under which it has accepted."""
     found = local.outbox.registers_of(keys)
     unsettled = local.outbox.changes_registers(keys)
@@ -103,7 +114,7 @@ def own_registers(local: Local, keys: list[bytes], *, asking: bool) -> OwnCopies
         kept = [register or _ABSENT for register in found]
         damaged = None in found
     copies = OwnCopies(list(map(accepted_in, kept)), [])
-    if asking:
+    if shown:
         copies.records = list(map(_record_in, kept))
     if unsettled or damaged:
         copies.unfit = {p for p, key in enumerate(keys) if key in unsettled or found[p] is None}
@@ -112,7 +123,7 @@ def own_registers(local: Local, keys: list[bytes], *, asking: bool) -> OwnCopies
         copies.unfit.update(_places(kinds, _LOCKED))
         copies.ahead = set(_places(kinds, _AHEAD))
         copies.vacant = _places(kinds, _VACANT)
-        if asking:
+        if shown:
             wall = local.cluster_wall
             copies.unfit.update(
                 [p for p in _places(kinds, _EXPIRING) if expiry_of(kept[p]) <= wall]

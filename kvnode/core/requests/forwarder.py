@@ -1,5 +1,5 @@
-"""Forwarding: a request that reached a node which does not own its key goes on to one that does. So
-does a write that reached a full disk (`core/admission/diskfull.py`).
+"""Forwarding: a put that reached a node which does not own its key goes on to one that does. So does
+a get that needs a full read, and a write that reached a full disk (`core/admission/diskfull.py`).
 
 If that owner is late, a second one is asked. Once no owner can be reached, an `eventual` request is
 coordinated here, by a fallback. See docs/internals/hedging.md.
@@ -12,8 +12,7 @@ elsewhere, Got, Written and Failed from owners, lost peers, ticks.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
-from typing import Any
+from collections.abc import Callable, Collection
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -41,7 +40,7 @@ from kvnode.protocol.requests import (
     wants_local,
 )
 from kvnode.protocol.transactions import INTENT_WRITES
-from kvnode.protocol.types import EVENTUAL, LOCAL, STRONG, Address, Millis, NodeId
+from kvnode.protocol.types import EVENTUAL, STRONG, Address, Millis, NodeId
 
 
 class Forwarded(Struct, gc=False, eq=False):
@@ -84,33 +83,24 @@ class Forwarder:
 
     # ---- asking ----------------------------------------------------------------------------
 
-    def takes(self, client: Address, requests: Sequence[Any]) -> Sequence[Any]:
-        """Forward those of a client's gets that only need the way to their best owner. Returns the rest."""
+    def draw_ids(self, count: int) -> list[int]:
+        """Ids under which an owner may take over the gets of a batched read."""
+        return list(self._rids.taken(self._rids.take(count), count))
+
+    def adopts(self, client: Address, get: Get, owner: NodeId, rid: int, sent: Millis) -> bool:
+        """Wait for the answer to a get that an owner has taken over. False if it would not be forwarded."""
         local = self._local
-        routes, peers = local.routes, local.peers
-        crowded = len(self._pending) + len(requests) > config.PENDING_MAX
-        if peers.avoided or peers.silent or crowded or not routes.is_member:
-            return requests
-        now, timeout = local.now, requests[0].timeout_ms
-        lasts = local.settings.lasts(timeout)
-        hedge_at = now + self._delays[Get].ms
-        all_equal = peers.all_equal
-        rest = []
-        partitions = routes.partitions([ask.key for ask in requests])
-        for ask, partition in zip(requests, partitions, strict=True):
-            elsewhere = routes.peers[partition] is None and type(ask) is Get
-            if not elsewhere or ask.forwarded or ask.timeout_ms != timeout or ask.r == LOCAL:
-                rest.append(ask)
-                continue
-            owners = routes.owners[partition]
-            owner = owners[0] if all_equal else peers.ranked(owners)[0]
-            rid, epoch = self._rids.next(), routes.since[partition]
-            request = Forwarded(client, ask, now + lasts, {rid: owner}, (owner,), now, hedge_at)
-            self._pending[rid] = request
-            onward = replace(ask, rid=rid, forwarded=True, timeout_ms=lasts, epoch=epoch)
-            local.outbox.send(owner, onward)
-        local.counters["forwarded"] += len(requests) - len(rest)
-        return rest
+        if self._refusal(get):
+            return False
+        deadline, hedge_at = (
+            sent + local.settings.lasts(get.timeout_ms),
+            sent + self._delays[Get].ms,
+        )
+        self._pending[rid] = Forwarded(
+            client, get, deadline, {rid: owner}, (owner,), sent, hedge_at
+        )
+        local.counters["forwarded"] += 1
+        return True
 
     def on_request(self, client: Address, ask: Get | Put, alive: Collection[NodeId] = ()) -> None:
         """Send a client's request on to an owner of its key. alive: owners that have just answered."""
@@ -390,7 +380,7 @@ class Forwarder:
             if now >= request.deadline + config.FORWARDED_GRACE_MS:
                 self._expire(request, now)
             elif not safe_to_retry(request.ask):
-                if now >= request.sent + config.GLANCE_MS:  # the next ones try another owner
+                if now >= request.sent + config.READ_BATCH_MS:  # the next ones try another owner
                     self._local.peers.ranking.overtaken(request.tried[-1], now)
             elif now < request.deadline and not request.stale:
                 self._hedge(request, now)

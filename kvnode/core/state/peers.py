@@ -71,6 +71,12 @@ class Peers:
         unwell = self.avoided or self.silent or self.stopping or self.full
         return not (unwell or ranking.slow or ranking.remote)
 
+    @property
+    def ranks(self) -> object:
+        """A value that stays equal for as long as `ranked`, `lags` and `is_out` give the same."""
+        sets = self.avoided, self.silent, self.stopping, self.full, self.ranking.slow
+        return self.ranking.remote, *map(frozenset, sets)
+
     def ranked(self, nodes: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
         """These nodes, the best one to ask first."""
         return nodes if self.all_equal else self.ranking.order(nodes, self._trouble)

@@ -184,3 +184,8 @@ class Fetcher(Protocol):
     def fetching(self, partition: int) -> bool:
         """Whether rows of this partition may still arrive, also of a cancelled fetch."""
         ...
+
+
+ListOutcome = list[bytes] | dict[bytes, bytes]
+"""The end of a batched read of a list: the records that its keys held at one moment; or, if it could not
+show that, the records of those keys on which the owners have agreed, each at a moment of its own."""

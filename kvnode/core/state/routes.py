@@ -45,6 +45,7 @@ class Routes:
         "since",
         "sole_peers",
         "taking",
+        "two_are_majority",
         "uniform",
     )  # fmt: skip
 
@@ -100,6 +101,8 @@ class Routes:
         """The partitions that this node `holds`."""
         self.sole_peers = self.peers[0] if len(set(self.peers)) == 1 and not self.pending else None
         """The other owners of every key, if all keys have the same ones, this node too, and none moves."""
+        self.two_are_majority = all(majority(len(places)) <= 2 for places in owners_of)
+        """Whether any two owners of a key are a majority of them."""
         self._fallbacks: dict[Partition, tuple[NodeId, ...]] = {}
         self._polls: list[Poll | None] = [None] * ring.q
         self._shared_polls: dict[object, Poll] = {}

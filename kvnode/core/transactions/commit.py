@@ -25,6 +25,7 @@ from kvnode.core.functions.evaluation import VERBATIM_PROTOCOL, swapping
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.state.local import Local
 from kvnode.core.state.memory import OUT_OF_MEMORY
+from kvnode.core.state.ports import ListOutcome
 from kvnode.core.tasks.scheduler import Coroutine, Future, Tasks
 from kvnode.core.transactions.evaluator import Evaluator
 from kvnode.core.transactions.locking import (
@@ -46,8 +47,8 @@ from kvnode.protocol.messages import Error, Failed, Put, Written
 from kvnode.protocol.transactions import NEVER_COMMITTED, SWAP
 from kvnode.protocol.types import DEFAULT, STRONG, Intent, Millis
 
-ReadList: TypeAlias = Callable[[list[bytes], Callable[[list[bytes] | None], object]], bool]
-"""Begins to read keys at one moment, if it can (`requests/glances.py`)."""
+ReadList: TypeAlias = Callable[[list[bytes], Callable[[ListOutcome], object]], bool]
+"""Begins to read keys at one moment, if it can (`requests/batchreads.py`)."""
 Progress: TypeAlias = "BatchPlan | Reply | Failed"
 """A plan that is not validated yet; or the end: the packed replies, a problem, null for a WATCH, a failure."""
 
@@ -166,8 +167,11 @@ class BatchCommit:
         keys, read = list(plan.reads), Future()
         if not keys:
             return True
-        records = (yield read) if self._host.read_list(keys, read.resolve) else None
-        if records is None:
+        routes = self._local.routes
+        # A guess at a foreign key is often wrong, and only locks tell the right value.
+        in_one_trip = routes.two_are_majority and (routes.sole_peers or routes.common_peers(keys))
+        records = (yield read) if in_one_trip and self._host.read_list(keys, read.resolve) else None
+        if not isinstance(records, list):
             return False
         return plan.holds_with(dict(zip(keys, map(content_in_record, records), strict=True)))
 

@@ -4,7 +4,7 @@ Promises: a failure without `maybe_applied` means that nothing was written, and 
 Never: is needed for a transaction to end. Input: Transact, intents that somebody has waited for, pages
 of scans, this node's answers to its own requests, ticks.
 
-    only reads      one digest read, or two equal readings (`snapshots.py`); locks if the keys keep changing
+    only reads      a batched read, or two equal readings (`snapshots.py`); locks if the keys keep changing
     one key         one function, in one round
     all others      the commit queue (`queue.py`); so does one that has met a large collection
 """
@@ -26,9 +26,10 @@ from kvnode.core.functions.together import UNREADABLE
 from kvnode.core.metering.counts import DOOR_PREFIX
 from kvnode.core.state.local import Local
 from kvnode.core.state.memory import OUT_OF_MEMORY, RequestId
-from kvnode.core.state.ports import Publishes
+from kvnode.core.state.ports import ListOutcome, Publishes
 from kvnode.core.tasks.scheduler import Coroutine, Steps, Tasks
 from kvnode.core.transactions.bundles import Bundles
+from kvnode.core.transactions.commit import ReadList
 from kvnode.core.transactions.evaluator import Batch
 from kvnode.core.transactions.locking import IntentWrites, is_committed, reply_of
 from kvnode.core.transactions.oneround import Decision, Stages, decide
@@ -40,7 +41,7 @@ from kvnode.core.transactions.queue import CommitQueue
 from kvnode.core.transactions.reservations import Reservations
 from kvnode.core.transactions.scripts import Scripts
 from kvnode.core.transactions.sizes import values_problem
-from kvnode.core.transactions.snapshots import CHANGING, Snapshots, replies_at_once
+from kvnode.core.transactions.snapshots import CHANGING, Reading, Snapshots, replies_at_once
 from kvnode.protocol.messages import Error, Failed, Put, Scanned, Written
 from kvnode.protocol.notifications import size_of, total_size_problem
 from kvnode.protocol.redis.databases import TABLES_HEADER
@@ -79,12 +80,12 @@ class Transactions:
         local: Local,
         tasks: Tasks,
         settled: Callable[[bytes], None],
-        read_list: Callable[[list[bytes], Callable[[list[bytes] | None], object]], bool],
+        read_list: ReadList,
         publisher: Publishes,
         stage: Callable[[], Stages],
     ) -> None:
         """`settled` is told when `settle` has done what it can.
-        `read_list` begins to read keys at one moment, if it can (`requests/glances.py`).
+        `read_list` begins to read keys at one moment, if it can (`requests/batchreads.py`).
         """
         self._read_list = read_list
         self._publisher = publisher
@@ -132,8 +133,9 @@ class Transactions:
                 keys
                 and self._local.functions.reads.issuperset(functions)
                 and timeout > config.HURRIED_MS
+                and (local.routes.sole_peers or self._may_be_calm(ask, keys, functions))
             )
-            return None if reads and self._read_list(keys, go_on) else go_on(None)
+            return None if reads and self._read_list(keys, go_on) else go_on({})
         else:
             local.counters["scripts"] += 1
             pending = self._pending(client, ask, keys, partial(self._send, client, ask))
@@ -183,6 +185,12 @@ class Transactions:
             and READ_STORED not in functions
             and any(map(self.queue.is_crowded, keys))
         )
+
+    def _may_be_calm(self, ask: Transact, keys: list[bytes], functions: set[bytes]) -> bool:
+        """Whether a batched read is worth its trips. For crowded keys only a single one is."""
+        is_busy = self._local.contention.keys or self.queue.awaited
+        crowded = is_busy and self._reads_in_queue(ask, keys, functions)
+        return not crowded or self._local.routes.common_peers(keys) is not None
 
     def _read_under_locks(
         self, client: Address, ask: Transact, deadline: Millis, again: Callable[[], Coroutine[None]]
@@ -297,17 +305,18 @@ class Transactions:
         ask: Transact,
         keys: list[bytes],
         deadline: Millis,
-        records: list[bytes] | None,
+        records: ListOutcome,
     ) -> None:
         """Answer from the records that the keys held at one moment. Without them, begin a task."""
-        if records is not None:
+        if isinstance(records, list):
             result = replies_at_once(self._local, ask, keys, records)
             if result is not CHANGING:
                 return self._after_first_try(client, ask, result)
-        return self.tasks.start(self._transact(client, ask.with_steps(), keys, deadline))
+            records = {}
+        return self.tasks.start(self._transact(client, ask.with_steps(), keys, deadline, records))
 
     def _transact(
-        self, client: Address, ask: Transact, keys: list[bytes], deadline: Millis
+        self, client: Address, ask: Transact, keys: list[bytes], deadline: Millis, known: Reading
     ) -> Coroutine[None]:
         local = self._local
         timeout = max(1, int(deadline - local.now))
@@ -319,7 +328,7 @@ class Transactions:
             read = partial(self._read, client, ask, deadline)
             if self._reads_in_queue(ask, keys, functions):
                 return self._read_under_locks(client, ask, deadline, read)
-            return (yield from read())
+            return (yield from read(known))
         one_function = len(keys) == 1 and functions.isdisjoint(self._local.functions.several)
         if one_function and (ask.watched or not self._joins_queue(keys[0], functions)):
             commands = [pack_step(step.function, step.args) for step in ask.steps]
@@ -329,10 +338,12 @@ class Transactions:
             return answer(reply_of(done))
         return self._commit(client, ask, keys)
 
-    def _read(self, client: Address, ask: Transact, deadline: Millis) -> Coroutine[None]:
-        """Carry out a transaction that only reads."""
+    def _read(
+        self, client: Address, ask: Transact, deadline: Millis, known: Reading | None = None
+    ) -> Coroutine[None]:
+        """Carry out a transaction that only reads. known: what a batched read has found for it."""
         snapshots = Snapshots(
-            self._local, self.tasks, deadline, self._reservations.holder(client, ask)
+            self._local, self.tasks, deadline, self._reservations.holder(client, ask), known
         )
 
         def answer(result: Reply | Failed) -> None:

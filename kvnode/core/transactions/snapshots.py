@@ -48,9 +48,17 @@ class Snapshots:
     """The readings of one request."""
 
     def __init__(
-        self, local: Local, tasks: Tasks, deadline: Millis, holder: RequestId | None = None
+        self,
+        local: Local,
+        tasks: Tasks,
+        deadline: Millis,
+        holder: RequestId | None = None,
+        known: Reading | None = None,
     ) -> None:
-        """holder: for whom it takes memory, if its caller does not have that."""
+        """holder: for whom it takes memory, if its caller does not have that.
+        known: the part of the first reading that is done.
+        """
+        self._known = known or {}
         self._holder = holder
         self.size = 0
         """After `OUT_OF_MEMORY`: the memory for which the request should wait."""
@@ -68,9 +76,10 @@ class Snapshots:
     def _read(self, keys: Collection[bytes], *, follow: bool = True) -> Coroutine[Reading | Failed]:
         """One reading. That of large values goes in windows, and has time while it makes progress."""
         local, memory = self._local, self._local.memory
-        reading: Reading = {}
+        reading, self._known = self._known, {}
         self._eventual.clear()
-        ordered, reserved = list(keys), memory.transactions.held.get(self._holder, 0)
+        ordered = [key for key in keys if key not in reading] if reading else list(keys)
+        reserved = memory.transactions.held.get(self._holder, 0)
         step = max(1, len(keys) * memory.steps.capacity // max(reserved, memory.steps.capacity))
         for start in range(0, len(keys), step):
             began = local.now
@@ -201,7 +210,8 @@ def replies_at_once(
     local: Local, ask: Transact, keys: list[bytes], records: list[bytes]
 ) -> Reply | Failed:
     """`at_one_moment` for registers that are known to have held these records at one moment."""
-    if keys == ask.gets and not (ask.steps or ask.watched):
+    fits = local.routes.sole_peers or sum(map(len, records)) <= ask.bytes_max(local.settings)
+    if fits and keys == ask.gets and not (ask.steps or ask.watched):
         versions = [decode_stored_record(record)[0] if record else _ABSENT for record in records]
         return tuple([_value(version) if version.meta else version.value for version in versions])
     ask, reading = ask.with_steps(), dict(zip(keys, records, strict=True))

@@ -92,9 +92,11 @@ def test_after_a_start_every_key_has_promised_the_ceiling(key):
     assert verdicts(hand, accept(at(-1), [key])) == {0: Verdict.OUTBID}
     assert read(hand, key).promised > NOW
     digest = pack_ballot(EARLY) if key == b"a" else b""
-    question = m.Glance(1, 1, STRONG, [key], [digest])
-    assert one(N2, hand.hear(N2, question), m.Glanced).differing == [0]
-    assert one(N2, hand.hear(N2, replace(question, everyone=True)), m.Glanced).differing == []
+    question = m.ReadBatch(1, 1, STRONG, [key], [digest])
+    assert one(N2, hand.hear(N2, question), m.ReadBatchAnswer).differing == [0]
+    assert (
+        one(N2, hand.hear(N2, replace(question, everyone=True)), m.ReadBatchAnswer).differing == []
+    )
 
 
 @pytest.mark.parametrize("start", [promising, restarted])

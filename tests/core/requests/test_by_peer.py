@@ -35,9 +35,9 @@ def test_one_digest_read_answers_all_keys_but_the_one_that_differs(mode):
             keep_register(hand, key, value=own)
         else:
             hand.keep(key, (own,))
-    question = one(N2, hand.hear(CLIENT, *for_each(keys, get(mode=mode))), m.Glance)
+    question = one(N2, hand.hear(CLIENT, *for_each(keys, get(mode=mode))), m.ReadBatch)
     assert len(set(map(hand.local.routes.settled_peers, question.keys))) > 1
-    answer = m.Glanced(question.rid, [len(question.keys) - 1])
+    answer = m.ReadBatchAnswer(question.rid, [len(question.keys) - 1])
     assert hand.hear(N3, answer) == []
     shown = {key: values(got.record) for key, got in answered(hand.hear(N2, answer)).items()}
     assert shown == {key: [key] for key in question.keys[:-1]}
@@ -50,11 +50,11 @@ def test_what_is_special_about_an_own_copy_stays_with_its_key():
         keep_register(hand, key)
     hand.store.damaged_registers.update(damaged)
     sent = hand.hear(CLIENT, *for_each(keys, get(mode=STRONG, follow=True)))
-    (question,) = [message for message in to(N2, sent) if type(message) is m.Glance]
+    (question,) = [message for message in to(N2, sent) if type(message) is m.ReadBatch]
     assert {question.keys[p] for p in question.vacant} == {*absent, *damaged} & {*question.keys}
-    assert answered(hand.hear(N2, m.Glanced(question.rid, []))).keys() == {*question.keys} - {
-        *damaged
-    }
+    assert answered(hand.hear(N2, m.ReadBatchAnswer(question.rid, []))).keys() == {
+        *question.keys
+    } - {*damaged}
 
 
 def test_one_batch_acknowledges_all_puts_but_the_one_that_is_refused():

@@ -69,7 +69,7 @@ ADDRESSES = (
 ANSWERS: dict[type, tuple[type[m.Wire], ...]] = {
     m.Get: (m.Got, m.Failed, m.Stale),
     m.Put: (m.Written, m.Failed, m.Stale),
-    m.Glance: (m.Glanced,),
+    m.ReadBatch: (m.ReadBatchAnswer,),
     m.ReadReplica: (m.ReplicaRead, m.ReplicaSame, m.Stale),
     m.ReadHint: (m.ReplicaRead,),
     m.WriteReplica: (m.ReplicaWritten, m.HintKept, m.Stale),

@@ -43,19 +43,19 @@ def holding(mode: int, promised: Ballot = BALLOT, record: bytes = blob(OLD)) -> 
     return hand
 
 
-def glance(hand: Hand, mode: int) -> m.Glance:
+def glance(hand: Hand, mode: int) -> m.ReadBatch:
     """What the node asks n2 for a get of `k`."""
-    return one(N2, hand.hear(CLIENT, patient(mode=mode)), m.Glance)
+    return one(N2, hand.hear(CLIENT, patient(mode=mode)), m.ReadBatch)
 
 
 def test_three_gets_are_one_question_and_the_one_that_differs_is_read_in_full() -> None:
     """n2 holds the same of `k` and of a key without a value, and something else of `b`."""
     hand = holding(EVENTUAL)
     sent = hand.hear(CLIENT, patient(b"k", rid=1), patient(b"b", rid=2), patient(b"none", rid=3))
-    asked = one(N2, sent, m.Glance)
+    asked = one(N2, sent, m.ReadBatch)
     assert (len(sent), asked.keys) == (1, [b"k", b"b", b"none"])
 
-    sent = hand.hear(N2, m.Glanced(asked.rid, [1, 1, 99]))
+    sent = hand.hear(N2, m.ReadBatchAnswer(asked.rid, [1, 1, 99]))
     assert [(got.rid, values(got.record)) for got in to(CLIENT, sent)] == [(1, [b"old"]), (3, [])]
     sent = hand.hear(N2, m.ReplicaRead(one(N2, sent, m.ReadReplica).rid, blob(NEW)))
     assert values(one(CLIENT, sent, m.Got).record) == [b"new"]
@@ -73,7 +73,7 @@ def test_an_owner_confirms_only_the_same_copy_under_the_same_ring(mode: int) -> 
         (holding(mode), replace(asked, epoch=2), [0]),
         (aside, asked, [0]),
     ):
-        assert one(N2, hand.hear(N2, question), m.Glanced).differing == differing
+        assert one(N2, hand.hear(N2, question), m.ReadBatchAnswer).differing == differing
 
 
 @MODES
@@ -83,26 +83,26 @@ def test_what_is_not_durable_is_neither_shown_nor_confirmed(mode: int) -> None:
     write: m.Message = m.WriteReplica(5, 1, b"k", blob(OLD), WALL + 1_000)
     if mode == STRONG:
         write = accept_of(5, 1, b"k", BALLOT, blob(OLD), WALL + 1_000)
-    assert one(N2, hand.hear(N2, write, asked), m.Glanced).differing == [0]
-    assert one(N2, hand.hear(N2, asked), m.Glanced).differing == [0]
-    assert not isinstance(to(N2, hand.hear(CLIENT, patient(mode=mode)))[0], m.Glance)
+    assert one(N2, hand.hear(N2, write, asked), m.ReadBatchAnswer).differing == [0]
+    assert one(N2, hand.hear(N2, asked), m.ReadBatchAnswer).differing == [0]
+    assert not isinstance(to(N2, hand.hear(CLIENT, patient(mode=mode)))[0], m.ReadBatch)
     hand.commit()
-    assert one(N2, hand.hear(N2, asked), m.Glanced).differing == []
+    assert one(N2, hand.hear(N2, asked), m.ReadBatchAnswer).differing == []
 
 
 @pytest.mark.parametrize("mode", [QUORUM, STRONG])
 def test_a_new_disk_does_not_confirm_that_a_key_has_no_value(mode: int) -> None:
     """It may have lost the value (docs/internals/membership.md "Lost disks")."""
     asked, new = glance(newest(), mode), Hand(founded=False, protocol=3)
-    assert one(N2, new.hear(N2, asked), m.Glanced).differing == [0]
-    assert not isinstance(to(N2, new.hear(CLIENT, patient(mode=mode)))[0], m.Glance)
+    assert one(N2, new.hear(N2, asked), m.ReadBatchAnswer).differing == [0]
+    assert not isinstance(to(N2, new.hear(CLIENT, patient(mode=mode)))[0], m.ReadBatch)
 
 
 @pytest.mark.parametrize("ask", [patient(mode=STRONG), patient(r=ALL)])
 def test_where_all_owners_are_needed_each_counts_once(ask: m.Get) -> None:
     """In mode `strong` that is so after a promise: a write may be half done on the third owner."""
     hand = holding(ask.mode, promised=LATER)
-    same = m.Glanced(one(N3, hand.hear(CLIENT, ask), m.Glance).rid, [])
+    same = m.ReadBatchAnswer(one(N3, hand.hear(CLIENT, ask), m.ReadBatch).rid, [])
     assert not hand.hear(N2, same, same)
     assert values(one(CLIENT, hand.hear(N3, same), m.Got).record) == [b"old"]
 
@@ -119,10 +119,10 @@ def test_a_slow_owner_is_passed_by_and_a_get_ends_in_its_time() -> None:
     """First the spare owner is asked, then the full read takes over."""
     hand = holding(QUORUM)
     asked = glance(hand, QUORUM)
-    assert one(N3, hand.wait(config.HEDGE_MS), m.Glance) == asked
-    assert one(N2, hand.wait(config.GLANCE_MS), m.ReadReplica)
-    assert not hand.hear(N2, m.Glanced(asked.rid, []))
-    assert one(CLIENT, hand.wait(2_050 - config.GLANCE_MS), m.Failed)
+    assert one(N3, hand.wait(config.HEDGE_MS), m.ReadBatch) == asked
+    assert one(N2, hand.wait(config.READ_BATCH_MS), m.ReadReplica)
+    assert not hand.hear(N2, m.ReadBatchAnswer(asked.rid, []))
+    assert one(CLIENT, hand.wait(2_050 - config.READ_BATCH_MS), m.Failed)
 
 
 def test_a_get_that_is_overdue_after_a_pause_ends_at_once() -> None:
@@ -145,7 +145,7 @@ def test_an_answer_from_before_a_new_ring_counts_for_nothing() -> None:
     hand = holding(QUORUM)
     asked = glance(hand, QUORUM)
     hand.say(N2, m.RingTold(replace(hand.ring, epoch=3, since=(3,) * hand.ring.q)))
-    assert one(N2, hand.hear(N2, m.Glanced(asked.rid, [])), m.ReadReplica).epoch == 3
+    assert one(N2, hand.hear(N2, m.ReadBatchAnswer(asked.rid, [])), m.ReadReplica).epoch == 3
 
 
 def test_a_moving_partition_is_read_in_full() -> None:
@@ -158,9 +158,9 @@ def test_a_moving_partition_is_read_in_full() -> None:
 
 def test_a_question_has_a_bound() -> None:
     """One more get begins a second one."""
-    gets = [patient(rid=rid) for rid in range(config.GLANCE_KEYS_MAX + 1)]
+    gets = [patient(rid=rid) for rid in range(config.READ_BATCH_KEYS_MAX + 1)]
     sizes = [len(asked.keys) for asked in to(N2, newest().hear(CLIENT, *gets))]
-    assert sizes == [config.GLANCE_KEYS_MAX, 1]
+    assert sizes == [config.READ_BATCH_KEYS_MAX, 1]
 
 
 @given(st.integers(0, TIME_MAX), st.integers(0, (1 << 64) - 1))
@@ -178,20 +178,20 @@ def test_an_owner_that_has_promised_more_confirms_no_majority(where: str) -> Non
     )
     if where == "memory":
         hand.say(N3, prepare(keys=[b"k"]))
-    told = one(N2, hand.hear(N2, asked), m.Glanced)
+    told = one(N2, hand.hear(N2, asked), m.ReadBatchAnswer)
     assert (told.differing, told.ahead) == ([0], where == "row")
 
 
 def test_after_such_an_answer_all_owners_are_asked_for_a_while() -> None:
     hand = holding(STRONG)
-    hand.hear(N2, m.Glanced(glance(hand, STRONG).rid, [0], ahead=True))
-    asked = one(N3, hand.hear(CLIENT, patient(mode=STRONG)), m.Glance)
-    assert one(N2, holding(STRONG, LATER).hear(N2, asked), m.Glanced).differing == []
+    hand.hear(N2, m.ReadBatchAnswer(glance(hand, STRONG).rid, [0], ahead=True))
+    asked = one(N3, hand.hear(CLIENT, patient(mode=STRONG)), m.ReadBatch)
+    assert one(N2, holding(STRONG, LATER).hear(N2, asked), m.ReadBatchAnswer).differing == []
 
 
-def mget(hand: Hand) -> m.Glance:
+def mget(hand: Hand) -> m.ReadBatch:
     steps = KeyStep(b"k", b"GET"), KeyStep(b"none", b"GET")
-    return one(N2, hand.hear(CLIENT, m.Transact(9, steps, 2_000)), m.Glance)
+    return one(N2, hand.hear(CLIENT, m.Transact(9, steps, 2_000)), m.ReadBatch)
 
 
 @pytest.mark.parametrize("expires_at", [0, WALL + 60_000])
@@ -199,7 +199,7 @@ def test_a_list_that_one_owner_confirms_is_read_once(expires_at: int) -> None:
     hand = holding(STRONG, record=blob(replace(OLD, expires_at=expires_at)))
     asked = mget(hand)
     assert asked.keys == [b"k", b"none"]
-    sent = hand.hear(N2, m.Glanced(asked.rid, []))
+    sent = hand.hear(N2, m.ReadBatchAnswer(asked.rid, []))
     assert (len(sent), unpack_reply(one(CLIENT, sent, m.Written).reply)) == (1, (b"old", None))
 
 
@@ -209,7 +209,7 @@ def test_a_list_of_which_one_key_changes_is_read_again(changed: str) -> None:
     asked = mget(hand)
     if changed == "here":
         hand.hear(N3, accept(keys=[b"none"]))
-    sent = hand.hear(N2, m.Glanced(asked.rid, [1] * (changed == "there")))
+    sent = hand.hear(N2, m.ReadBatchAnswer(asked.rid, [1] * (changed == "there")))
     assert not to(CLIENT, sent) and to(N2, sent)
 
 
@@ -222,5 +222,5 @@ def test_a_locked_key_is_confirmed_by_nobody() -> None:
 def test_with_five_owners_two_confirmations_are_no_one_moment() -> None:
     hand = newest(ring=ring_of("n1 n2 n3 n4 n5", n=5))
     asked = mget(hand)
-    sent = [s for peer in (N2, N3) for s in hand.hear(peer, m.Glanced(asked.rid, []))]
+    sent = [s for peer in (N2, N3) for s in hand.hear(peer, m.ReadBatchAnswer(asked.rid, []))]
     assert not to(CLIENT, sent + hand.commit())

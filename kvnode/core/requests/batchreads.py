@@ -1,0 +1,528 @@
+"""Batched reads: the gets and lists of one turn ask each peer once, whoever owns their keys.
+
+Promises: a get that is answered here shows what its full read would have shown. Every other get is
+handed to that read, if it has time left. A list of keys is answered only with values that all held at one
+moment. Never: writes or repairs anything; shows what is not durable.
+Input: Get, lists of keys, ReadBatchAnswer, lost peers, ticks.
+
+    get a (own)     ┐    ┌─► n2: confirm a, send c    ─► same, c         ┐    ┌─► a, c: answered
+    get b (own)     ├─►──┤                                               ├─►──┤
+    get c (foreign) ┘    └─► n3: confirm b, digest c  ─► b differs, c    ┘    └─► b: read in full
+
+`readplans.py` chooses the owners, `readanswers.py` is their side, and `readvotes.py` counts. The full read
+is `reader.py`, or in mode `strong` `registers/reads.py`. docs/internals/reads.md has the rules.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Mapping
+from itertools import compress, count, repeat
+from operator import attrgetter
+
+from kvnode import config
+from kvnode.config import HURRIED_MS
+from kvnode.core.requests.digests import (
+    OwnCopies,
+    accepted_in,
+    counts_in,
+    own_records,
+    own_registers,
+    with_versions,
+)
+from kvnode.core.requests.forwarder import Forwarder
+from kvnode.core.requests.readplans import (
+    DIGEST,
+    FULL_READ,
+    RECORD,
+    TASKS,
+    Column,
+    ReadPlan,
+    ReadPlanner,
+)
+from kvnode.core.requests.readvotes import BatchRead, ListRead, Question
+from kvnode.core.requests.rules import with_time_left
+from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
+from kvnode.core.state.dispatch import Handled, from_node
+from kvnode.core.state.local import Local
+from kvnode.core.state.ports import ListOutcome
+from kvnode.protocol.messages import Error, Failed, Get, Got, ReadBatch, ReadBatchAnswer
+from kvnode.protocol.replication import Fetch
+from kvnode.protocol.types import DEFAULT, MAJORITY, STRONG, Address, Millis, NodeId
+
+_owned, _votes = attrgetter("owned"), attrgetter("votes")
+
+
+class BatchReads:
+    """The batched reads that this node coordinates."""
+
+    def __init__(
+        self, local: Local, forwarder: Forwarder, read_in_full: Callable[[Address, Get], None]
+    ) -> None:
+        self._local = local
+        self._outbox = local.outbox
+        self._forwarder = forwarder
+        self._read_in_full = read_in_full
+        self._planner = ReadPlanner(local)
+        self._rids = local.questions.asker()
+        self._asked: dict[int, BatchRead] = {}
+        """The id of each open question -> its batch."""
+        self._open: dict[tuple[int, int], BatchRead] = {}
+        """Mode and R -> the batch that takes further reads."""
+        self.filling: list[BatchRead] = []
+        """The batches of this turn. Invariant: none between turns."""
+        self._everyone_until: Millis = 0
+        """Until when all owners are asked for registers, because one has promised more than it has accepted."""
+        self._hurried = local.settings.deadline_ms <= HURRIED_MS
+        self._lists = 0
+        self.load = 0
+        """Invariant: the numbers of lists and of gets that wait here."""
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (from_node(ReadBatchAnswer, self.on_read_batch_answer),)
+
+    # ---- gathering -------------------------------------------------------------------------
+
+    def takes(self, client: Address, gets: list[Get]) -> list[Get]:
+        """Begin these gets. Returns those that must be read in full."""
+        if self._hurried or not self._local.routes.others:
+            return gets
+        others = []
+        for get in gets:
+            batch = self._open.get((get.mode, get.r))
+            # A full read tells a forced get whether other owners have a register.
+            if get.story or get.force or 0 < get.timeout_ms <= HURRIED_MS:
+                others.append(get)
+            elif batch is not None and len(batch.gets) < batch.room:
+                batch.gets.append((client, get))
+            elif get.mode != STRONG or get.r in (DEFAULT, MAJORITY):
+                self._new(get.mode, get.r).gets.append((client, get))
+            else:
+                others.append(get)
+        self.load += len(gets) - len(others)
+        return others
+
+    def takes_list(self, keys: list[bytes], done: Callable[[ListOutcome], object]) -> bool:
+        """Begin to read registers at one moment. False if they must be read key by key."""
+        too_many = len(keys) > config.READ_BATCH_KEYS_MAX or self._lists >= config.TRANSACTIONS_MAX
+        if too_many or self._hurried or not self._local.routes.others:
+            return False
+        self._lists += 1
+        self._add(ListRead(keys, done, self._local.now))
+        return True
+
+    def _add(self, read: ListRead) -> None:
+        batch = self._open.get((STRONG, DEFAULT))
+        if batch is None or batch.room - len(batch.gets) < len(read.keys):
+            batch = self._new(STRONG, DEFAULT)
+        batch.lists.append(read)
+        batch.room -= len(read.keys)
+
+    def _new(self, mode: int, r: int) -> BatchRead:
+        batch = self._open[mode, r] = BatchRead(mode, r, self._local.routes, self._local.now)
+        self.filling.append(batch)
+        return batch
+
+    # ---- asking ----------------------------------------------------------------------------
+
+    def seal(self) -> None:
+        """The turn ends: look at this node's own copies, and ask the other owners."""
+        batches = self.filling[:]
+        self.filling.clear()
+        self._open.clear()
+        for batch in batches:
+            batch.keys = keys = [get.key for _, get in batch.gets]
+            for read in batch.lists:
+                read.start = len(keys)
+                keys += read.keys
+                read.end = len(keys)
+            self._begin(batch)
+
+    def _begin(self, batch: BatchRead) -> None:
+        local, size = self._local, len(batch.keys)
+        plans = self._plans(batch) if self._holds(batch) else [FULL_READ]
+        all_owned = all(map(_owned, plans))
+        ahead = self._look_up(
+            batch, None if all_owned else list(compress(count(), map(_owned, plans)))
+        )
+        if ahead or (
+            local.now < self._everyone_until and batch.mode == STRONG and self._holds(batch)
+        ):
+            wider = self._plans(batch, everyone=True)
+            if wider.count(FULL_READ) == plans.count(FULL_READ):
+                plans, batch.everyone = wider, True
+            else:
+                batch.failed.update(ahead)
+        first = plans[0]
+        batch.plans = plans if len(plans) == size else plans * size
+        if all_owned and not batch.failed and plans.count(first) == len(plans):
+            batch.missing = [first.votes] * size
+            for column in first.asked:
+                question = Question(batch.routes.members[column // len(TASKS)], range(size), size)
+                self._send(batch, question, batch.keys, batch.digests, list(batch.vacant))
+        else:
+            self._ask_by_key(batch)
+
+    def _plans(self, batch: BatchRead, *, everyone: bool = False) -> list[ReadPlan]:
+        """The plan of each key; or one for all, where every node owns every key."""
+        plans = self._planner.plans(batch.mode, batch.r, everyone=everyone)
+        if batch.routes.sole_peers:
+            return [plans[0]]
+        return list(map(plans.__getitem__, batch.routes.partitions(batch.keys)))
+
+    def _holds(self, batch: BatchRead) -> bool:
+        """Whether this node may still count itself, and the owners that it has chosen."""
+        return batch.routes is self._local.routes and counts_in(self._local, batch.mode)
+
+    def _look_up(self, batch: BatchRead, places: list[int] | None) -> set[int]:
+        """Read the own copies at these places, or at all. Returns those that have promised a higher ballot."""
+        local, keys, gets = self._local, batch.keys, batch.gets
+        own_copies = own_registers if batch.mode == STRONG else own_records
+        if places is None:
+            own = own_copies(local, keys, shown=True)
+        else:
+            some = (
+                own_copies(local, [keys[p] for p in places], shown=True)
+                if places
+                else OwnCopies([], [])
+            )
+            own = some.spread(places, len(keys))
+        batch.digests, batch.records, batch.failed = own.digests, own.records, own.unfit
+        if own.vacant:
+            batch.vacant = vacant = [p for p in own.vacant if p >= len(gets) or gets[p][1].follow]
+            batch.failed.update(with_versions(local, keys, vacant))
+        return own.ahead
+
+    def _ask_by_key(self, batch: BatchRead) -> None:
+        """Ask for the keys of a batch that have different plans, and give up those that have none."""
+        plans, failed = list(batch.plans), batch.failed
+        if failed or FULL_READ in plans:
+            failed.update([place for place, plan in enumerate(plans) if plan is FULL_READ])
+            for read in batch.lists:
+                if not failed.isdisjoint(span := range(read.start, read.end)):
+                    failed.update(span)
+            for place in failed:
+                plans[place] = FULL_READ
+        batch.missing = list(map(_votes, plans))
+        columns: dict[Column, list[int]] = defaultdict(list)
+        for place, plan in enumerate(plans):
+            for column in plan.asked:
+                columns[column].append(place)
+        self._ask(batch, columns)
+        if failed:
+            self._decide(batch, sorted(failed), asked=False)
+
+    def _ask(self, batch: BatchRead, columns: Mapping[Column, list[int]]) -> None:
+        """Send each peer one message, for all its columns."""
+        key_at, vacant = batch.keys.__getitem__, set(batch.vacant)
+        per_record = self._reserve(batch, columns)
+        for member in {column // len(TASKS): None for column in columns}:
+            first = member * len(TASKS)
+            own, shown = columns.get(first, []), columns.get(first + RECORD, [])
+            compared = columns.get(first + DIGEST, [])
+            question = Question(
+                batch.routes.members[member], own + shown + compared, len(own), len(shown)
+            )
+            fetch = None
+            if shown or compared:
+                gets = 0 if batch.hedged else bisect_left(shown, len(batch.gets))
+                question.rids = rids = self._forwarder.draw_ids(gets) if gets else []
+                fetch = Fetch(
+                    gets=[batch.gets[place][1] for place in shown[:gets]] if gets else [],
+                    rids=rids,
+                    keys=list(map(key_at, shown[gets:])),
+                    compared=list(map(key_at, compared)),
+                    room=max(self._local.memory.small, per_record * len(shown)),
+                )
+            keys, digests = list(map(key_at, own)), list(map(batch.digests.__getitem__, own))
+            among = [index for index, place in enumerate(own) if place in vacant] if vacant else []
+            self._send(batch, question, keys, digests, among, fetch)
+
+    def _reserve(self, batch: BatchRead, columns: Mapping[Column, list[int]]) -> int:
+        """Take memory for the records that are asked for, if there is any. Returns the bytes for each."""
+        memory, largest = self._local.memory, self._local.caches.largest_pair_bytes
+        if len(batch.keys) * largest <= memory.small:
+            return 0
+        records = sum(
+            [len(keys) for column, keys in columns.items() if column % len(TASKS) == RECORD]
+        )
+        size = min(
+            records * largest,
+            memory.steps.capacity // config.FETCHES_AT_ONCE,
+            config.FETCHED_BYTES_MAX,
+        )
+        if size <= memory.small or not memory.steps.take(batch, batch.reserved + size):
+            return 0
+        batch.reserved += size
+        return size // records
+
+    def _send(
+        self,
+        batch: BatchRead,
+        question: Question,
+        keys: list[bytes],
+        digests: list[bytes],
+        vacant: list[int],
+        fetch: Fetch | None = None,
+    ) -> None:
+        rid, epoch = self._rids.next(), batch.routes.epoch
+        self._asked[rid], batch.questions[rid] = batch, question
+        message = ReadBatch(rid, epoch, batch.mode, keys, digests, vacant, batch.everyone, fetch)
+        self._outbox.send(question.peer, message)
+
+    # ---- answers ---------------------------------------------------------------------------
+
+    def on_read_batch_answer(self, sender: NodeId, answer: ReadBatchAnswer) -> None:
+        """Count an owner's votes, and end the reads that they decide."""
+        local, batch = self._local, self._asked.get(answer.rid)
+        if batch is None or (question := batch.questions[answer.rid]).peer != sender:
+            return local.ignore("glanced")
+        if not self._holds(batch) or not question.fits(answer):
+            return self._give_up(batch, answer.rid)
+        del self._asked[answer.rid], batch.questions[answer.rid]
+        peers = local.peers
+        peers.served[sender] = batch.started
+        if answer.ahead:
+            self._everyone_until = local.now + config.EVERYONE_MS
+        if not (batch.hedged or question.late) and (
+            batch.everyone or batch.plans[question.places[0]].spare
+        ):
+            peers.read_delay.note(sender, local.now - batch.started, local.now)
+        if type(question.places) is range and not (
+            answer.differing or batch.failed or batch.questions or batch.hedged
+        ):
+            # The last owner has confirmed the whole batch.
+            self._answer(batch, batch.gets, batch.records)
+            return self._end_lists(batch, batch.lists, question) if batch.lists else None
+        if answer.differing and question.rids:
+            self._leave_to_owner(batch, question, answer.differing)
+        return self._decide(batch, batch.count(question, answer), question)
+
+    def _leave_to_owner(self, batch: BatchRead, question: Question, differing: list[int]) -> None:
+        """Have the forwarder wait for the gets that a peer has taken over."""
+        for index in differing:
+            if 0 <= index - question.confirmed < len(question.rids):
+                place, rid = question.places[index], question.rids[index - question.confirmed]
+                client, get = batch.gets[place]
+                if batch.missing[place] > 0 and self._forwarder.adopts(
+                    client, get, question.peer, rid, batch.started
+                ):
+                    batch.missing[place] = 0
+                    self.load -= 1
+
+    def _decide(
+        self,
+        batch: BatchRead,
+        places: list[int],
+        question: Question | None = None,
+        *,
+        asked: bool = True,
+    ) -> None:
+        """End the gets at these places, and the lists that are complete. question: the one just answered."""
+        gets, missing = batch.gets, batch.missing
+        if (batch.questions or batch.reserved) and max(missing) <= 0:
+            self._close(batch, answered=question is not None)
+        if batch.lists:
+            places = [place for place in places if place < len(gets)] if gets else []
+        failed = []
+        if batch.failed:
+            failed = [place for place in places if place in batch.failed]
+            places = [place for place in places if place not in batch.failed]
+        if places:
+            self._answer(
+                batch, list(map(gets.__getitem__, places)), map(batch.records.__getitem__, places)
+            )
+        for place in failed:
+            self._local.counters["glanced_in_vain"] += asked
+            self._hand_over(batch, *gets[place])
+        if batch.lists and (
+            complete := [read for read in batch.lists if max(missing[read.start : read.end]) <= 0]
+        ):
+            batch.lists = [read for read in batch.lists if read not in complete]
+            self._end_lists(batch, complete, question)
+
+    def _close(self, batch: BatchRead, *, answered: bool) -> None:
+        """All keys of a batch are decided: forget its open questions."""
+        local, unanswered = self._local, batch.questions.values()
+        if answered and batch.hedged:
+            late = [question.peer for question in unanswered if question.late]
+            local.peers.on_race(late, [question.peer for question in unanswered], local.now)
+        for rid in batch.questions:
+            del self._asked[rid]
+        batch.questions.clear()
+        local.memory.steps.release(batch)
+
+    def _answer(
+        self, batch: BatchRead, gets: list[tuple[Address, Get]], records: Iterable[bytes]
+    ) -> None:
+        if gets:
+            send, epoch = self._outbox.send, batch.routes.epoch
+            strong, record = batch.mode == STRONG, iter(records).__next__
+            for client, get in gets:
+                send(client, Got(get.rid, epoch, blob := record(), None, strong and blob != b""))
+            self.load -= len(gets)
+            assert self.load >= 0, "a get has ended twice"
+            self._count_answered(batch, len(gets))
+
+    def _count_answered(self, batch: BatchRead, keys: int) -> None:
+        local = self._local
+        local.peers.hedges.answers += keys
+        local.latency.record(int((local.now - batch.started) * 1000), keys)
+        local.counters["strong_one_trip" if batch.mode == STRONG else "gets"] += keys
+        local.counters["glanced"] += keys
+
+    def _hand_over(self, batch: BatchRead, client: Address, get: Get) -> None:
+        """Have a get read in full, in what is left of its time."""
+        local = self._local
+        self.load -= 1
+        left = batch.started + local.settings.lasts(get.timeout_ms) - local.now
+        if left >= 1:
+            waited = local.now > batch.started
+            return self._read_in_full(client, with_time_left(get, left) if waited else get)
+        local.counters["failed_indeterminate"] += 1
+        text = "the deadline passed while this node stood still"
+        return self._outbox.send(
+            client, Failed(get.rid, local.routes.epoch, Error.INDETERMINATE, text)
+        )
+
+    # ---- lists -----------------------------------------------------------------------------
+
+    def _end_lists(
+        self, batch: BatchRead, reads: list[ListRead], question: Question | None
+    ) -> None:
+        """Answer lists whose reading is complete, or read them a second time."""
+        of_one_moment = self._of_one_moment(batch, reads, question) if question else ()
+        oldest, keys = self._local.now - config.BALLOT_LIFE_MS, 0
+        outcomes: list[tuple[ListRead, ListOutcome]] = []
+        for read in reads:
+            records = batch.records[read.start : read.end]
+            if read.began < oldest:  # a register may have come since, and been reaped
+                outcomes.append((read, {}))
+            elif batch.failed and not batch.failed.isdisjoint(range(read.start, read.end)):
+                outcomes.append((read, batch.agreed(read)))
+            elif read in of_one_moment or records == read.earlier or len(records) == 1:
+                outcomes.append((read, records))
+                keys += len(records)
+            elif read.earlier is None:
+                read.earlier = records
+                self._add(read)
+            else:
+                outcomes.append((read, batch.agreed(read)))
+        self._lists -= len(outcomes)
+        if keys:
+            self._count_answered(batch, keys)
+        for read, outcome in outcomes:
+            read.done(outcome)
+
+    def _of_one_moment(
+        self, batch: BatchRead, reads: list[ListRead], question: Question
+    ) -> list[ListRead]:
+        """The lists that one peer has confirmed whole, while this node held the same registers."""
+        if not batch.routes.two_are_majority:
+            return []
+        if question.confirmed < len(batch.keys):
+            reads = list(filter(question.confirms, reads))
+        if not reads:
+            return reads
+        start, end = reads[0].start, reads[-1].end
+        held = [
+            accepted_in(kept or b"") for kept in self._outbox.registers_of(batch.keys[start:end])
+        ]
+        if held == batch.digests[start:end]:
+            return reads
+        return [
+            r
+            for r in reads
+            if held[r.start - start : r.end - start] == batch.digests[r.start : r.end]
+        ]
+
+    # ---- what goes wrong -------------------------------------------------------------------
+
+    def _give_up(self, batch: BatchRead, rid: int) -> None:
+        """Have the keys that wait for this answer read in full."""
+        if rid in batch.questions:
+            del self._asked[rid]
+            self._decide(batch, batch.fail(batch.questions.pop(rid).places))
+
+    def on_peer_lost(self, peer: NodeId) -> None:
+        """A peer cannot be reached: the full read knows who can answer in its place."""
+        for rid, batch in list(self._asked.items()):
+            if rid in batch.questions and batch.questions[rid].peer == peer:
+                self._give_up(batch, rid)
+
+    def on_tick(self, now: Millis) -> None:
+        """Ask the spare owners where the first ones are slow, and give up what takes too long."""
+        peers = self._local.peers
+        for batch in dict.fromkeys(self._asked.values()) if self._asked else ():
+            waited = now - batch.started
+            overdue = waited >= config.READ_BATCH_MS and waited >= self._patience(batch)
+            if overdue or peers.avoided or peers.silent:
+                for rid, question in list(batch.questions.items()):
+                    if overdue and question.rids:  # its gets are forwarded to another owner
+                        peers.ranking.overtaken(question.peer, now)
+                    if overdue or peers.is_out(question.peer):
+                        self._give_up(batch, rid)
+            if waited >= peers.read_delay.ms and batch.questions and not batch.hedged:
+                self._hedge(batch)
+
+    def _patience(self, batch: BatchRead) -> int:
+        is_large = max(map(len, batch.records)) > self._local.memory.small
+        return config.LARGE_READ_BATCH_MS if is_large else config.READ_BATCH_MS
+
+    def _hedge(self, batch: BatchRead) -> None:
+        waiting = [place for place, left in enumerate(batch.missing) if left > 0]
+        if not batch.everyone:
+            waiting = [place for place in waiting if batch.plans[place].spare]
+        if not waiting:
+            return
+        denied_before = any(question.late for question in batch.questions.values())
+        for question in batch.questions.values():
+            question.late = True
+        if not self._local.may_hedge(len(waiting), again=denied_before):
+            return
+        batch.hedged = True
+        if batch.everyone:  # with a ballot, a majority is enough
+            self._decide(batch, batch.fail(waiting))
+            return
+        columns = defaultdict(list)
+        for place in waiting:
+            for column in batch.plans[place].spare:
+                columns[column].append(place)
+        self._ask(batch, columns)
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert not self.filling, "a question has not left"
+        for batch in dict.fromkeys(self._asked.values()):
+            coming = Counter(place for each in batch.questions.values() for place in each.places)
+            assert all(left <= coming[p] for p, left in enumerate(batch.missing)), (
+                "a key waits for nobody"
+            )
+        waiting = len(self.clients)
+        assert self.load + self._lists == waiting, (
+            f"{waiting} wait, {self.load} + {self._lists} are counted"
+        )
+
+    @property
+    def clients(self) -> list[Address]:
+        """Those that wait for an answer, once for each get. Lists count as this node's own."""
+        clients: list[Address] = []
+        for batch in (*dict.fromkeys(self._asked.values()), *self.filling):
+            missing = batch.missing or repeat(1)
+            clients += [
+                client for (client, _), left in zip(batch.gets, missing, strict=False) if left > 0
+            ]
+            clients += [self._local.me] * len(batch.lists)
+        return clients
+
+    @property
+    def busy(self) -> bool:
+        """Whether a client still waits for an answer."""
+        return bool(self._asked)
+
+    @property
+    def wake_at(self) -> Millis:
+        """At once while a read is under way: who is known to be out is not waited for."""
+        return AT_ONCE if self._asked else NO_TIMER

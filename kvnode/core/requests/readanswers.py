@@ -1,0 +1,110 @@
+"""The owner's side of a batched read (`batchreads.py`).
+
+Promises: a copy is confirmed or sent only if it is fit (`digests.py`), under the sender's ring. The records
+of an answer fit the room that its question gives. Never: waits, or writes. Input: ReadBatch.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from kvnode.core.requests.digests import (
+    OwnCopies,
+    counts_in,
+    own_records,
+    own_registers,
+    with_versions,
+)
+from kvnode.core.state.demand import loadable
+from kvnode.core.state.dispatch import Handled, from_node
+from kvnode.core.state.local import Local
+from kvnode.protocol.messages import Get, ReadBatch, ReadBatchAnswer
+from kvnode.protocol.redis.databases import TABLES_HEADER
+from kvnode.protocol.replication import Fetch, Fetched
+from kvnode.protocol.types import STRONG, NodeId
+
+
+class ReadAnswers:
+    """This node's answers to the batched reads of its peers."""
+
+    def __init__(self, local: Local, take_over: Callable[[NodeId, list[Get]], None]) -> None:
+        """`take_over` begins gets as if a peer had forwarded them."""
+        self._local = local
+        self._take_over = take_over
+
+    def rows_for_nodes(self) -> tuple[Handled, ...]:
+        """The messages of members, and their handlers."""
+        return (from_node(ReadBatch, self.on_read_batch),)
+
+    def on_read_batch(self, sender: NodeId, request: ReadBatch) -> None:
+        """Confirm the sender's copies, and tell those that it lacks."""
+        local, keys, fetch = self._local, request.keys, request.fetch
+        if request.epoch != local.routes.epoch:
+            return local.outbox.send(
+                sender, ReadBatchAnswer(request.rid, list(range(request.size)))
+            )
+        if fetch is not None:
+            return self._answer_fetch(sender, request, fetch)
+        if not keys or not counts_in(local, request.mode):
+            return local.outbox.send(sender, ReadBatchAnswer(request.rid, list(range(len(keys)))))
+        own = (own_registers if request.mode == STRONG else own_records)(local, keys, shown=False)
+        return local.outbox.send(sender, self._compare(request, keys, own))
+
+    def _compare(
+        self, request: ReadBatch, keys: list[bytes], own: OwnCopies, fetched: Fetched | None = None
+    ) -> ReadBatchAnswer:
+        differing = own.unfit
+        if request.vacant:
+            differing.update(with_versions(self._local, keys, request.vacant))
+        if own.digests != request.digests:
+            differing.update(
+                p for p, digest in enumerate(own.digests) if digest != request.digests[p]
+            )
+        ahead = not request.everyone and not own.ahead <= differing
+        places = sorted(differing | own.ahead if ahead else differing)
+        return ReadBatchAnswer(request.rid, places, ahead, fetched)
+
+    def _answer_fetch(self, sender: NodeId, request: ReadBatch, fetch: Fetch) -> None:
+        local, start = self._local, len(request.keys)
+        foreign = [get.key for get in fetch.gets] + fetch.keys + fetch.compared
+        keys, shown = request.keys + foreign, len(foreign) - len(fetch.compared)
+        if shown and foreign[0] < TABLES_HEADER:  # a key of a table may be that of a job
+            local.budget.forwarded += shown
+        loaded = start + loadable(local, foreign) if counts_in(local, request.mode) else 0
+        own = OwnCopies([], [])
+        if loaded:
+            read = own_registers if request.mode == STRONG else own_records
+            own = read(local, keys[:loaded], shown=True)
+        if loaded < len(keys):
+            own.unfit.update(range(loaded, len(keys)))
+            own.digests += [b""] * (len(keys) - loaded)
+            own.records += [b""] * (len(keys) - loaded)
+        if own.vacant:
+            own.unfit.update(with_versions(local, keys, [p for p in own.vacant if p >= start]))
+        records = own.records[start : start + shown]
+        if own.unfit or sum(map(len, records)) > fetch.room:
+            _keep_what_fits(records, start, own.unfit, fetch.room)
+        fetched = Fetched(own.digests[start:], records)
+        del own.digests[start:]
+        answer = self._compare(request, keys, own, fetched)
+        local.outbox.send(sender, answer)
+        if answer.differing:
+            unanswered = set(answer.differing)
+            gets = [
+                replace(get, rid=rid, forwarded=True, epoch=local.routes.epoch_of(get.key))
+                for place, (get, rid) in enumerate(zip(fetch.gets, fetch.rids, strict=True), start)
+                if place in unanswered
+            ]
+            self._take_over(sender, gets)
+
+
+def _keep_what_fits(records: list[bytes], start: int, unfit: set[int], room: int) -> None:
+    """Blank the records that are unfit or exceed the room, and make those unfit. start: the first one's place."""
+    for place, record in enumerate(records, start):
+        if place in unfit or len(record) > room:
+            unfit.add(place)
+            records[place - start] = b""
+        else:
+            room -= len(record)
