@@ -185,8 +185,11 @@ class Attempt:
         if self._kept_alive:
             return
         self._kept_alive = True
+        began = self._local.now
         while self._local.protocol >= RENEWING_PROTOCOL:
-            yield tasks.sleep(config.INTENT_RENEW_MS)
+            # Each renewal rewrites the first value, so one that lasts longer is made less often.
+            lasts = min((self._local.now - began) / 2, config.RENEWAL_MS_MAX) if self.windows else 0
+            yield tasks.sleep(max(config.INTENT_RENEW_MS, int(lasts / 5)))
             if not self.under_way:
                 return
             args = (BY_AGE,) if self.windows else ()
