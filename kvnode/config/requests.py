@@ -59,6 +59,9 @@ READ_BATCH_MS, LARGE_READ_BATCH_MS = 200, 800
 """Keys whose owners have not answered a batched read after this time are read in full; and the time for a
 batch with a large value."""
 
+GATHERING_SHARE = 0.25
+"""For this share of the delay of a hedge, the keys of a batched read that have their votes wait for the others."""
+
 HURRIED_MS = 5 * READ_BATCH_MS
 """A get with no more time than this is read in full at once: a batch in vain would cost it too much.
 """

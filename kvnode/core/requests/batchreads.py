@@ -212,6 +212,7 @@ class BatchReads:
                 columns[column].append(place)
         self._ask(batch, columns)
         if failed:
+            batch.plain = False
             self._decide(batch, sorted(failed), asked=False)
 
     def _ask(self, batch: BatchRead, columns: Mapping[Column, list[int]]) -> None:
@@ -290,15 +291,25 @@ class BatchReads:
             batch.everyone or batch.plans[question.places[0]].spare
         ):
             peers.read_delay.note(sender, local.now - batch.started, local.now)
-        if type(question.places) is range and not (
-            answer.differing or batch.failed or batch.questions or batch.hedged
-        ):
-            # The last owner has confirmed the whole batch.
-            self._answer(batch, batch.gets, batch.records)
-            return self._end_lists(batch, batch.lists, question) if batch.lists else None
-        if answer.differing and question.rids:
+        batch.uncounted.append((question, answer))
+        if answer.differing:
+            batch.plain = False
             self._leave_to_owner(batch, question, answer.differing)
-        return self._decide(batch, batch.count(question, answer), question)
+        if batch.questions and not batch.by_key:
+            return None
+        if not (batch.plain and batch.is_unanimous()):
+            return self._count(batch)
+        if batch.reserved:
+            local.memory.steps.release(batch)
+        self._answer(batch, batch.gets, batch.records)
+        return self._end_lists(batch, batch.lists) if batch.lists else None
+
+    def _count(self, batch: BatchRead) -> None:
+        """Count the answers so far key by key, and all further ones as they come."""
+        batch.plain, batch.by_key = False, True
+        if batch.uncounted:
+            self._decide(batch, [place for each in batch.uncounted for place in batch.count(*each)])
+            batch.uncounted.clear()
 
     def _leave_to_owner(self, batch: BatchRead, question: Question, differing: list[int]) -> None:
         """Have the forwarder wait for the gets that a peer has taken over."""
@@ -312,18 +323,11 @@ class BatchReads:
                     batch.missing[place] = 0
                     self.load -= 1
 
-    def _decide(
-        self,
-        batch: BatchRead,
-        places: list[int],
-        question: Question | None = None,
-        *,
-        asked: bool = True,
-    ) -> None:
-        """End the gets at these places, and the lists that are complete. question: the one just answered."""
+    def _decide(self, batch: BatchRead, places: list[int], *, asked: bool = True) -> None:
+        """End the gets at these places, and the lists that are complete."""
         gets, missing = batch.gets, batch.missing
         if (batch.questions or batch.reserved) and max(missing) <= 0:
-            self._close(batch, answered=question is not None)
+            self._close(batch)
         if batch.lists:
             places = [place for place in places if place < len(gets)] if gets else []
         failed = []
@@ -341,12 +345,12 @@ class BatchReads:
             complete := [read for read in batch.lists if max(missing[read.start : read.end]) <= 0]
         ):
             batch.lists = [read for read in batch.lists if read not in complete]
-            self._end_lists(batch, complete, question)
+            self._end_lists(batch, complete)
 
-    def _close(self, batch: BatchRead, *, answered: bool) -> None:
+    def _close(self, batch: BatchRead) -> None:
         """All keys of a batch are decided: forget its open questions."""
         local, unanswered = self._local, batch.questions.values()
-        if answered and batch.hedged:
+        if batch.uncounted and batch.hedged:
             late = [question.peer for question in unanswered if question.late]
             local.peers.on_race(late, [question.peer for question in unanswered], local.now)
         for rid in batch.questions:
@@ -389,11 +393,9 @@ class BatchReads:
 
     # ---- lists -----------------------------------------------------------------------------
 
-    def _end_lists(
-        self, batch: BatchRead, reads: list[ListRead], question: Question | None
-    ) -> None:
+    def _end_lists(self, batch: BatchRead, reads: list[ListRead]) -> None:
         """Answer lists whose reading is complete, or read them a second time."""
-        of_one_moment = self._of_one_moment(batch, reads, question) if question else ()
+        of_one_moment = self._of_one_moment(batch, reads)
         oldest, keys = self._local.now - config.BALLOT_LIFE_MS, 0
         outcomes: list[tuple[ListRead, ListOutcome]] = []
         for read in reads:
@@ -416,14 +418,15 @@ class BatchReads:
         for read, outcome in outcomes:
             read.done(outcome)
 
-    def _of_one_moment(
-        self, batch: BatchRead, reads: list[ListRead], question: Question
-    ) -> list[ListRead]:
+    def _of_one_moment(self, batch: BatchRead, reads: list[ListRead]) -> list[ListRead]:
         """The lists that one peer has confirmed whole, while this node held the same registers."""
         if not batch.routes.two_are_majority:
             return []
-        if question.confirmed < len(batch.keys):
-            reads = list(filter(question.confirms, reads))
+        if not (batch.plain and batch.routes.sole_peers):
+            owned = [read for read in reads if None not in batch.digests[read.start : read.end]]
+            reads = [
+                r for r in owned if any(question.confirms(r) for question, _ in batch.uncounted)
+            ]
         if not reads:
             return reads
         start, end = reads[0].start, reads[-1].end
@@ -442,6 +445,7 @@ class BatchReads:
 
     def _give_up(self, batch: BatchRead, rid: int) -> None:
         """Have the keys that wait for this answer read in full."""
+        self._count(batch)
         if rid in batch.questions:
             del self._asked[rid]
             self._decide(batch, batch.fail(batch.questions.pop(rid).places))
@@ -457,6 +461,8 @@ class BatchReads:
         peers = self._local.peers
         for batch in dict.fromkeys(self._asked.values()) if self._asked else ():
             waited = now - batch.started
+            if waited >= peers.read_delay.ms * config.GATHERING_SHARE:
+                self._count(batch)
             overdue = waited >= config.READ_BATCH_MS and waited >= self._patience(batch)
             if overdue or peers.avoided or peers.silent:
                 for rid, question in list(batch.questions.items()):
@@ -496,7 +502,8 @@ class BatchReads:
         """What must hold between turns. Raises AssertionError."""
         assert not self.filling, "a question has not left"
         for batch in dict.fromkeys(self._asked.values()):
-            coming = Counter(place for each in batch.questions.values() for place in each.places)
+            questions = [*batch.questions.values(), *(question for question, _ in batch.uncounted)]
+            coming = Counter(place for each in questions for place in each.places)
             assert all(left <= coming[p] for p, left in enumerate(batch.missing)), (
                 "a key waits for nobody"
             )

@@ -82,6 +82,16 @@ class ReadPlanner:
             self._plans[kind] = PartitionPlans(partial(self._plan, *kind))
         return self._plans[kind]
 
+    def _in_order(self, owners: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
+        """The owners of a foreign key, so that this node asks few peers, and all nodes ask each about as often."""
+        routes = self._local.routes
+        place = routes.members.index(self._local.me)
+        following = [m for m in routes.members[place:] + routes.members[:place] if m in owners]
+        if routes.neighbours.isdisjoint(owners):  # another group, which all would see in one order
+            turn = place % len(owners)
+            following = following[turn:] + following[:turn]
+        return tuple(following)
+
     def _plan(self, mode: int, r: int, everyone: bool, partition: int) -> ReadPlan:
         local = self._local
         routes, peers = local.routes, local.peers
@@ -89,7 +99,9 @@ class ReadPlanner:
         may_fetch = routes.is_member and local.protocol >= FETCHING_PROTOCOL
         if partition in routes.pending or not (owned or may_fetch):
             return FULL_READ
-        others = routes.other_owners(partition)
+        others = (
+            routes.other_owners(partition) if owned else self._in_order(routes.owners[partition])
+        )
         others = peers.ranked(routes.in_rack(others) if r == LOCAL else others)
         if not others or (everyone and any(map(peers.lags, others))):
             return FULL_READ

@@ -90,9 +90,28 @@ class BatchRead(Struct, gc=False, eq=False):
     """Whether all owners must agree."""
     questions: dict[int, Question] = {}
     """Those that are not answered, by request id."""
+    uncounted: list[tuple[Question, ReadBatchAnswer]] = []
+    """Answers that wait for the others. Reads that end together come back together, in large batches."""
+    by_key: bool = False
+    """Whether each answer is counted as it comes, because a peer is late."""
+    plain: bool = True
+    """Whether no key is decided, and no peer has named one as differing."""
     hedged: bool = False
     reserved: int = 0
     """The bytes that it holds of the pool `steps`."""
+
+    def is_unanimous(self) -> bool:
+        """Whether the `uncounted` answers agree on all foreign keys. If so, their records are in place."""
+        digests: set[tuple[int, bytes]] = set()
+        records: dict[int, bytes] = {}
+        for question, answer in self.uncounted:
+            if answer.fetched is not None:
+                foreign = question.places[question.confirmed :]
+                digests.update(zip(foreign, answer.fetched.digests, strict=True))
+                records.update(zip(foreign, answer.fetched.records, strict=False))
+        if records:
+            self.records = list(map(records.get, range(len(self.records)), self.records))
+        return len(digests) == len(records)
 
     def count(self, question: Question, answer: ReadBatchAnswer) -> list[int]:
         """Count a peer's votes. Returns the places of the keys that they decide."""

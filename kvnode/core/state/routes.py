@@ -35,6 +35,7 @@ class Routes:
         "known",
         "leaving",
         "members",
+        "neighbours",
         "others",
         "owners",
         "peers",
@@ -80,6 +81,8 @@ class Routes:
         questions of one turn go to few peers, in large frames, and no member is asked more often
         than another.
         """
+        self.neighbours = frozenset(peer for peers in peers_of.values() for peer in peers or ())
+        """The members with which this node shares a partition."""
         self.since = ring.since
         """Partition -> the epoch in which its owners changed last."""
         self.uniform = ring.since[0] if len(set(ring.since)) == 1 else MIXED

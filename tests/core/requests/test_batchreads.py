@@ -102,8 +102,9 @@ def test_a_new_disk_does_not_confirm_that_a_key_has_no_value(mode: int) -> None:
 def test_where_all_owners_are_needed_each_counts_once(ask: m.Get) -> None:
     """In mode `strong` that is so after a promise: a write may be half done on the third owner."""
     hand = holding(ask.mode, promised=LATER)
-    same = m.ReadBatchAnswer(one(N3, hand.hear(CLIENT, ask), m.ReadBatch).rid, [])
-    assert not hand.hear(N2, same, same)
+    sent = hand.hear(CLIENT, ask)
+    first, same = (m.ReadBatchAnswer(one(peer, sent, m.ReadBatch).rid, []) for peer in (N2, N3))
+    assert not hand.hear(N2, first, first, same)
     assert values(one(CLIENT, hand.hear(N3, same), m.Got).record) == [b"old"]
 
 
@@ -119,7 +120,7 @@ def test_a_slow_owner_is_passed_by_and_a_get_ends_in_its_time() -> None:
     """First the spare owner is asked, then the full read takes over."""
     hand = holding(QUORUM)
     asked = glance(hand, QUORUM)
-    assert one(N3, hand.wait(config.HEDGE_MS), m.ReadBatch) == asked
+    assert replace(one(N3, hand.wait(config.HEDGE_MS), m.ReadBatch), rid=asked.rid) == asked
     assert one(N2, hand.wait(config.READ_BATCH_MS), m.ReadReplica)
     assert not hand.hear(N2, m.ReadBatchAnswer(asked.rid, []))
     assert one(CLIENT, hand.wait(2_050 - config.READ_BATCH_MS), m.Failed)
@@ -221,6 +222,14 @@ def test_a_locked_key_is_confirmed_by_nobody() -> None:
 
 def test_with_five_owners_two_confirmations_are_no_one_moment() -> None:
     hand = newest(ring=ring_of("n1 n2 n3 n4 n5", n=5))
-    asked = mget(hand)
-    sent = [s for peer in (N2, N3) for s in hand.hear(peer, m.ReadBatchAnswer(asked.rid, []))]
+    steps = KeyStep(b"k", b"GET"), KeyStep(b"none", b"GET")
+    asked = hand.hear(CLIENT, m.Transact(9, steps, 2_000))
+    sent = [s for peer, each in asked for s in hand.hear(peer, m.ReadBatchAnswer(each.rid, []))]
     assert not to(CLIENT, sent + hand.commit())
+
+
+def test_a_large_value_waits_longer_for_its_late_owners() -> None:
+    hand = holding(STRONG, record=blob(replace(OLD, value=b"x" * 200_000)))
+    glance(hand, STRONG)
+    assert not to(N2, hand.wait(config.READ_BATCH_MS))
+    assert one(N2, hand.wait(config.LARGE_READ_BATCH_MS - config.READ_BATCH_MS), m.ReadRegister)

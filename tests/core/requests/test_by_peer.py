@@ -73,18 +73,3 @@ def test_no_message_has_more_keys_than_a_peer_takes(request_):
     hand, keys = node_and_keys(4_000)
     sizes = [len(each.keys) for each in to(N2, hand.hear(CLIENT, *for_each(keys, request_)))]
     assert max(sizes) <= config.BATCH_KEYS_MAX < sum(sizes)
-
-
-@pytest.mark.parametrize("lost", [(), (N2,)])
-@pytest.mark.parametrize("request_", [get(), put(), get(mode=STRONG), put(mode=STRONG, deadline=1)])
-def test_a_list_is_forwarded_as_its_requests_would_be_one_by_one(request_, lost):
-    (together, own), (alone, _) = node_and_keys(), node_and_keys()
-    requests = for_each([key for n in range(40) if (key := b"%d" % n) not in own], request_)
-    requests[:1] = for_each([requests[0].key], get())  # only a list with a get goes on as a whole
-    together.lose(*lost)
-    alone.lose(*lost)
-    expected = [sent for request in requests for sent in alone.hear(CLIENT, request)]
-    assert len(expected) == len(requests)
-    together.node.begin(together.now, together.wall, together.local.outbox.durable)
-    together.node.receive(CLIENT, requests)
-    assert sorted(together._end(), key=repr) == sorted(expected, key=repr)

@@ -1,0 +1,209 @@
+"""A node reads the keys of other nodes at their owners itself (docs/internals/reads.md)."""
+
+import pytest
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.admission.stopping import Stopping
+from kvnode.core.functions.packing import unpack_reply
+from kvnode.protocol import messages as m
+from kvnode.protocol.requests import STOPPING
+from kvnode.protocol.transactions import KeyStep
+from kvnode.protocol.types import EVENTUAL, QUORUM, STRONG, Ballot, Intent
+from tests.harness.core.hand import CLIENT, N1, WALL, get, one, ring_of, to, values
+from tests.harness.core.trio import EARLY, OLD, keep_register, newest
+
+RING = ring_of("n1 n2 n3 n4 n5", q=64)
+KEYS = [b"%d" % number for number in range(40)]
+LATER = Ballot(EARLY.time + 1, EARLY.by)
+MODES = pytest.mark.parametrize("mode", [EVENTUAL, QUORUM, STRONG])
+
+
+class Five:
+    """Five nodes whose keys have themselves as values. Clients ask n1."""
+
+    def __init__(self, mode=STRONG, **options):
+        self.mode = mode
+        self.nodes = {each.id: newest(ring=RING, me=each.id, **options) for each in RING.members}
+        self.n1 = self.nodes[N1]
+        for key in KEYS:
+            self.store(key, self.owners(key), value=key)
+        self.foreign = [key for key in KEYS if N1 not in self.owners(key)]
+        self.key = self.foreign[0]
+        self.first, self.second, self.third = self.owners(self.key)
+
+    def owners(self, key):
+        routes = self.n1.local.routes
+        return routes.owners[routes.partition(key)]
+
+    def store(self, key, owners, ballot=EARLY, **fields):
+        version = replace(OLD, time=ballot.time, **fields)
+        for hand in map(self.nodes.get, owners):
+            if self.mode == STRONG:
+                hand.local.outbox.any_registers = True
+                keep_register(hand, key, ballot, ballot, version)
+            else:
+                hand.keep(key, (version,))
+
+    def get(self, *keys, **fields):
+        request = replace(get(mode=self.mode), timeout_ms=2_000, **fields)
+        return self.n1.hear(CLIENT, *[replace(request, key=key, rid=int(key)) for key in keys])
+
+    def mget(self, keys):
+        steps = tuple(KeyStep(key, b"GET") for key in keys)
+        return self.n1.hear(CLIENT, m.Transact(9, steps, 2_000))
+
+    def trip(self, sent, silent=()):
+        """Have peers answer what n1 has sent. Returns what n1 sends then."""
+        return [
+            result
+            for peer, message in sent
+            if peer != CLIENT and peer not in silent
+            for result in self.n1.hear(peer, *to(N1, self.nodes[peer].hear(N1, message)))
+        ]
+
+    def finish(self, sent):
+        """Deliver everything. Returns the client's replies, and the hops in series until the first."""
+        flying = [(N1, *each) for each in sent]
+        for hops in range(30):
+            if replies := [message for _, peer, message in flying if peer == CLIENT]:
+                return replies, hops
+            flying = [
+                (peer, *each)
+                for sender, peer, message in flying
+                for each in self.nodes[peer].say(sender, message)
+            ]
+        raise AssertionError("no reply")
+
+
+def shown(sent):
+    return {b"%d" % got.rid: values(got.record) for got in to(CLIENT, sent)}
+
+
+@MODES
+def test_all_gets_take_one_message_to_each_peer_and_one_trip(mode):
+    five = Five(mode)
+    sent = five.get(*KEYS)
+    assert sorted(peer for peer, _ in sent) == ["n2", "n3", "n4", "n5"]
+    assert shown(five.trip(sent)) == {key: [key] for key in KEYS}
+    assert five.n1.local.memory.used == 0
+
+
+@MODES
+@pytest.mark.parametrize("stale", [0, 1])
+def test_owners_that_differ_lead_to_the_full_read_without_a_second_comparison(mode, stale):
+    five = Five(mode)
+    five.store(five.key, {*five.owners(five.key)} - {five.owners(five.key)[stale]}, LATER)
+    forwarded = one(five.first, five.trip(five.get(five.key)), m.Get)
+    asked = {type(message) for _, message in five.nodes[five.first].hear(N1, forwarded)}
+    assert asked == {m.ReadRegister if mode == STRONG else m.ReadReplica}
+
+
+def test_a_late_peer_delays_only_its_keys_and_the_hedge_brings_their_records():
+    five = Five()
+    sent = five.get(*KEYS)
+    late = one(five.first, sent, m.ReadBatch)
+    needing = {*late.keys, *late.fetch.compared, *(each.key for each in late.fetch.gets)}
+    assert shown(five.trip(sent, [five.first])).keys() == {*KEYS} - needing != set()
+    hedges = five.n1.wait(config.HEDGE_MS)
+    assert not any(message.fetch and message.fetch.gets for _, message in hedges)
+    assert shown(five.trip(hedges)) == {key: [key] for key in needing}
+    assert not to(five.first, five.get(*KEYS))
+
+
+@pytest.mark.parametrize("unfit", ["expired", "locked", "eventual", "promised", "voteless"])
+@pytest.mark.parametrize("owner", [0, 1])
+def test_an_unfit_copy_of_either_owner_is_not_shown(unfit, owner):
+    five = Five()
+    name = five.owners(five.key)[owner]
+    hand = five.nodes[name]
+    if unfit == "expired":
+        five.store(five.key, five.owners(five.key), expires_at=WALL + 1)
+        hand.wall += 1
+    elif unfit == "locked":
+        five.store(five.key, five.owners(five.key), intent=Intent(1, 1, five.key))
+    elif unfit == "eventual":
+        five.store(five.key, five.owners(five.key), value=None)
+        hand.keep(five.key, (replace(OLD, time=LATER.time),))
+    elif unfit == "promised":
+        keep_register(hand, five.key, LATER)
+    else:
+        hand.local.standing.voteless.add(hand.local.routes.partition(five.key))
+    assert not to(CLIENT, five.trip(five.get(five.key, follow=True)))
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_an_owner_takes_over_the_get_of_a_value_that_does_not_fit(order):
+    five, value = Five(), b"x" * 200_000
+    five.store(five.key, five.owners(five.key), value=value)
+    sent = five.get(five.key)
+    answer = one(N1, five.nodes[five.first].hear(N1, *to(five.first, sent)), m.ReadBatchAnswer)
+    assert (answer.differing, answer.fetched.records) == ([0], [b""])
+    (got,), hops = five.finish(sent[::order])
+    assert (values(got.record), hops) == ([value], 4)
+
+
+def test_a_get_that_may_be_taken_over_is_not_forwarded_as_well():
+    five = Five()
+    five.store(five.key, five.owners(five.key), intent=Intent(1, 1, five.key))
+    assert five.trip(five.get(five.key)[::-1]) == []
+
+
+def test_a_stopping_owner_takes_no_get_over():
+    five = Five()
+    five.store(five.key, five.owners(five.key), value=b"x" * 200_000)
+    owner = five.nodes[five.first]
+    owner.node.admission.stopping = Stopping(owner.local, b"port")
+    _, refusal = to(N1, owner.hear(N1, *to(five.first, five.get(five.key))))
+    assert refusal.message == STOPPING
+
+
+def test_room_for_records_is_reserved_and_is_small_without_memory():
+    five = Five()
+    memory, keys = five.n1.local.memory, [five.key] * 50
+    room = one(five.first, five.get(*keys), m.ReadBatch).fetch.room
+    assert memory.small < room <= memory.steps.used
+    assert memory.steps.take("others", memory.steps.room_for("others"))
+    assert one(five.first, five.get(*keys), m.ReadBatch).fetch.room == memory.small
+
+
+def test_an_answer_without_the_records_counts_for_nothing():
+    five = Five()
+    sent = five.get(five.key)
+    five.trip(sent, [five.first])
+    empty = m.ReadBatchAnswer(one(five.first, sent, m.ReadBatch).rid, [])
+    assert one(five.first, five.n1.hear(five.first, empty), m.Get)
+
+
+def test_beside_older_members_a_foreign_get_is_forwarded():
+    five = Five(protocol=6)
+    sent = five.get(five.key)
+    assert one(five.first, sent, m.Get)
+    (got,), hops = five.finish(sent)
+    assert (values(got.record), hops) == ([five.key], 4)
+
+
+def test_a_list_is_read_once_only_if_one_peer_confirms_all_of_it():
+    five = Five()
+    own = [key for key in KEYS if key not in five.foreign]
+    alike = [key for key in own if "n2" in five.owners(key)]
+    for keys, expected in ((alike, 2), (own, 4), (KEYS, 4), ([five.key], 2)):
+        (reply,), hops = five.finish(five.mget(keys))
+        assert (unpack_reply(reply.reply), hops) == (tuple(keys), expected)
+
+
+def test_a_list_that_changes_between_its_readings_is_read_once_more():
+    five = Five()
+    second_reading = five.trip(five.mget(KEYS))
+    five.store(five.key, five.owners(five.key), LATER, value=b"new")
+    (reply,), hops = five.finish(second_reading)
+    assert unpack_reply(reply.reply) == tuple(b"new" if key == five.key else key for key in KEYS)
+    assert hops == 4
+
+
+def test_readings_further_apart_than_the_life_of_a_ballot_are_not_compared():
+    five = Five()
+    *others, (peer, last) = five.trip(five.mget(KEYS))
+    five.trip(others)
+    five.n1.now += config.BALLOT_LIFE_MS + 1
+    assert m.Written not in map(type, to(CLIENT, five.trip([(peer, last)])))
