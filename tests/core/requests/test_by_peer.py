@@ -39,7 +39,8 @@ def test_one_digest_read_answers_all_keys_but_the_one_that_differs(mode):
     assert len(set(map(hand.local.routes.settled_peers, question.keys))) > 1
     answer = m.ReadBatchAnswer(question.rid, [len(question.keys) - 1])
     assert hand.hear(N3, answer) == []
-    shown = {key: values(got.record) for key, got in answered(hand.hear(N2, answer)).items()}
+    sent = hand.hear(N2, answer) + hand.wait(config.TICK_MS)
+    shown = {key: values(got.record) for key, got in answered(sent).items()}
     assert shown == {key: [key] for key in question.keys[:-1]}
 
 
@@ -49,12 +50,12 @@ def test_what_is_special_about_an_own_copy_stays_with_its_key():
     for key in set(keys) - set(absent):
         keep_register(hand, key)
     hand.store.damaged_registers.update(damaged)
-    sent = hand.hear(CLIENT, *for_each(keys, get(mode=STRONG, follow=True)))
+    foreign = [key for n in range(20) if (key := b"%d" % n) not in keys]
+    sent = hand.hear(CLIENT, *for_each(foreign + keys, get(mode=STRONG, follow=True)))
     (question,) = [message for message in to(N2, sent) if type(message) is m.ReadBatch]
     assert {question.keys[p] for p in question.vacant} == {*absent, *damaged} & {*question.keys}
-    assert answered(hand.hear(N2, m.ReadBatchAnswer(question.rid, []))).keys() == {
-        *question.keys
-    } - {*damaged}
+    assert {*damaged}.isdisjoint(question.keys)
+    assert {*damaged} == {message.key for _, message in sent if type(message) is m.ReadRegister}
 
 
 def test_one_batch_acknowledges_all_puts_but_the_one_that_is_refused():

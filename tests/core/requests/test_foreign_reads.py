@@ -34,7 +34,7 @@ class Five:
 
     def owners(self, key):
         routes = self.n1.local.routes
-        return routes.owners[routes.partition(key)]
+        return sorted(routes.owners[routes.partition(key)])
 
     def store(self, key, owners, ballot=EARLY, **fields):
         version = replace(OLD, time=ballot.time, **fields)
@@ -84,7 +84,7 @@ def shown(sent):
 def test_all_gets_take_one_message_to_each_peer_and_one_trip(mode):
     five = Five(mode)
     sent = five.get(*KEYS)
-    assert sorted(peer for peer, _ in sent) == ["n2", "n3", "n4", "n5"]
+    assert sorted(peer for peer, _ in sent) == ["n2", "n3", "n4"]
     assert shown(five.trip(sent)) == {key: [key] for key in KEYS}
     assert five.n1.local.memory.used == 0
 
@@ -94,8 +94,8 @@ def test_all_gets_take_one_message_to_each_peer_and_one_trip(mode):
 def test_owners_that_differ_lead_to_the_full_read_without_a_second_comparison(mode, stale):
     five = Five(mode)
     five.store(five.key, {*five.owners(five.key)} - {five.owners(five.key)[stale]}, LATER)
-    forwarded = one(five.first, five.trip(five.get(five.key)), m.Get)
-    asked = {type(message) for _, message in five.nodes[five.first].hear(N1, forwarded)}
+    ((owner, forwarded),) = five.trip(five.get(five.key))
+    asked = {type(message) for _, message in five.nodes[owner].hear(N1, forwarded)}
     assert asked == {m.ReadRegister if mode == STRONG else m.ReadReplica}
 
 
@@ -104,7 +104,8 @@ def test_a_late_peer_delays_only_its_keys_and_the_hedge_brings_their_records():
     sent = five.get(*KEYS)
     late = one(five.first, sent, m.ReadBatch)
     needing = {*late.keys, *late.fetch.compared, *(each.key for each in late.fetch.gets)}
-    assert shown(five.trip(sent, [five.first])).keys() == {*KEYS} - needing != set()
+    five.trip(sent, [five.first])
+    assert shown(five.n1.wait(config.TICK_MS)).keys() == {*KEYS} - needing != set()
     hedges = five.n1.wait(config.HEDGE_MS)
     assert not any(message.fetch and message.fetch.gets for _, message in hedges)
     assert shown(five.trip(hedges)) == {key: [key] for key in needing}
@@ -172,13 +173,13 @@ def test_an_answer_without_the_records_counts_for_nothing():
     sent = five.get(five.key)
     five.trip(sent, [five.first])
     empty = m.ReadBatchAnswer(one(five.first, sent, m.ReadBatch).rid, [])
-    assert one(five.first, five.n1.hear(five.first, empty), m.Get)
+    assert [type(message) for _, message in five.n1.hear(five.first, empty)] == [m.Get]
 
 
 def test_beside_older_members_a_foreign_get_is_forwarded():
     five = Five(protocol=6)
     sent = five.get(five.key)
-    assert one(five.first, sent, m.Get)
+    assert [type(message) for _, message in sent] == [m.Get]
     (got,), hops = five.finish(sent)
     assert (values(got.record), hops) == ([five.key], 4)
 
