@@ -36,7 +36,7 @@ FETCHING_PROTOCOL = 7
 READ_COLUMN = Meta(max_length=config.READ_BATCH_KEYS_MAX)
 
 
-class Fetch(Struct, frozen=True, array_like=True, gc=False):
+class ForeignKeys(Struct, frozen=True, array_like=True, gc=False):
     """The keys of a `ReadBatch` that its sender does not own. Their places follow those of the others."""
 
     gets: Annotated[list[Get], READ_COLUMN]
@@ -51,8 +51,8 @@ class Fetch(Struct, frozen=True, array_like=True, gc=False):
     """The most bytes of all records together."""
 
 
-class Fetched(Struct, frozen=True, array_like=True, gc=False):
-    """The digests and records that a `Fetch` wants. Those of differing keys mean nothing."""
+class ForeignCopies(Struct, frozen=True, array_like=True, gc=False):
+    """The digests and records that a `ForeignKeys` wants. Those of differing keys mean nothing."""
 
     digests: Annotated[list[Digest], READ_COLUMN]
     records: Annotated[list[Blob], READ_COLUMN]
@@ -76,7 +76,7 @@ class ReadBatch(Wire, frozen=True, tag=101):
     """Places of registers without a value. These differ where the receiver has a live version."""
     everyone: bool = False
     """Whether all owners must confirm. Then a register may have promised more than it has accepted."""
-    fetch: Fetch | None = None
+    fetch: ForeignKeys | None = None
 
     @property
     def size(self) -> int:
@@ -104,7 +104,7 @@ class ReadBatchAnswer(Wire, frozen=True, tag=102):
     differing: Annotated[list[Count], Meta(max_length=config.READ_BATCH_KEYS_MAX)]
     ahead: bool = False
     """Whether one of them differs only in that more may have been promised here."""
-    fetched: Fetched | None = None
+    fetched: ForeignCopies | None = None
     """None also if the receiver holds another ring. Then it has taken over no get."""
 
 

@@ -2,7 +2,7 @@
 
 Promises: a read ends here only with a value that `reads_in_one_trip` allows, and that has not expired.
 Every other one goes to the proposer, which has the latest value chosen. Never: writes.
-Input: gets that no digest read could answer, repairs, RegisterRead, ReplicaRefused, lost peers, ticks.
+Input: gets that no batched read could answer, repairs, RegisterRead, ReplicaRefused, lost peers, ticks.
 
 Owners that differ mostly have a write under way. So a read asks again before it outbids that write.
 """

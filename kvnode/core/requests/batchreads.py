@@ -48,7 +48,7 @@ from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import ListOutcome
 from kvnode.protocol.messages import Error, Failed, Get, Got, ReadBatch, ReadBatchAnswer
-from kvnode.protocol.replication import Fetch
+from kvnode.protocol.replication import ForeignKeys
 from kvnode.protocol.types import DEFAULT, MAJORITY, STRONG, Address, Millis, NodeId
 
 _owned, _votes = attrgetter("owned"), attrgetter("votes")
@@ -230,7 +230,7 @@ class BatchReads:
             if shown or compared:
                 gets = 0 if batch.hedged else bisect_left(shown, len(batch.gets))
                 question.rids = rids = self._forwarder.draw_ids(gets) if gets else []
-                fetch = Fetch(
+                fetch = ForeignKeys(
                     gets=[batch.gets[place][1] for place in shown[:gets]] if gets else [],
                     rids=rids,
                     keys=list(map(key_at, shown[gets:])),
@@ -266,7 +266,7 @@ class BatchReads:
         keys: list[bytes],
         digests: list[bytes],
         vacant: list[int],
-        fetch: Fetch | None = None,
+        fetch: ForeignKeys | None = None,
     ) -> None:
         rid, epoch = self._rids.next(), batch.routes.epoch
         self._asked[rid], batch.questions[rid] = batch, question

@@ -22,7 +22,7 @@ from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Get, ReadBatch, ReadBatchAnswer
 from kvnode.protocol.redis.databases import TABLES_HEADER
-from kvnode.protocol.replication import Fetch, Fetched
+from kvnode.protocol.replication import ForeignCopies, ForeignKeys
 from kvnode.protocol.types import STRONG, NodeId
 
 
@@ -53,7 +53,11 @@ class ReadAnswers:
         return local.outbox.send(sender, self._compare(request, keys, own))
 
     def _compare(
-        self, request: ReadBatch, keys: list[bytes], own: OwnCopies, fetched: Fetched | None = None
+        self,
+        request: ReadBatch,
+        keys: list[bytes],
+        own: OwnCopies,
+        fetched: ForeignCopies | None = None,
     ) -> ReadBatchAnswer:
         differing = own.unfit
         if request.vacant:
@@ -66,7 +70,7 @@ class ReadAnswers:
         places = sorted(differing | own.ahead if ahead else differing)
         return ReadBatchAnswer(request.rid, places, ahead, fetched)
 
-    def _answer_fetch(self, sender: NodeId, request: ReadBatch, fetch: Fetch) -> None:
+    def _answer_fetch(self, sender: NodeId, request: ReadBatch, fetch: ForeignKeys) -> None:
         local, start = self._local, len(request.keys)
         foreign = [get.key for get in fetch.gets] + fetch.keys + fetch.compared
         keys, shown = request.keys + foreign, len(foreign) - len(fetch.compared)
@@ -86,7 +90,7 @@ class ReadAnswers:
         records = own.records[start : start + shown]
         if own.unfit or sum(map(len, records)) > fetch.room:
             _keep_what_fits(records, start, own.unfit, fetch.room)
-        fetched = Fetched(own.digests[start:], records)
+        fetched = ForeignCopies(own.digests[start:], records)
         del own.digests[start:]
         answer = self._compare(request, keys, own, fetched)
         local.outbox.send(sender, answer)

@@ -53,7 +53,7 @@ EMPTY = Register(NO_BALLOT, NO_BALLOT, b"")
 #     kind | accepted | promised | entry in the hash tree | live bytes | expiry | value
 #      1        16         16               16                  4          8
 #
-# The head has all that an acceptor, a store or a digest read needs, so none of them decodes the value.
+# The head has all that an acceptor, a store or a batched read needs, so none of them decodes the value.
 # Ballots are big-endian, and compare as bytes. The entry is zero where its writer did not compute it.
 
 _HEAD = struct.Struct(">B16s16s16sIQ")
