@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import product
 from random import Random
 from typing import Any
 
@@ -12,6 +13,7 @@ from kvnode.core.functions import Pairs, Problem
 from kvnode.fronts.common.asking import Ask, Together
 from kvnode.fronts.redis.cluster import NO_CLUSTER, Guide
 from kvnode.fronts.redis.connection import RedisConnection
+from kvnode.fronts.redis.resp import pack
 from kvnode.protocol.ring import SLOTS, Ring, hash_slot
 from kvnode.protocol.types import NodeId
 from tests.harness.core.hand import N1, N2, N3, N4, ring_of
@@ -189,3 +191,36 @@ def test_no_client_is_sent_to_a_node_that_is_slow_or_stops():
     guide = Guide(N1, lambda: ring, known, lambda _: True, lambda node: node == N2)
     moved = {problem.text[-4:] for slot in range(SLOTS) if (problem := guide.better(slot))}
     assert moved == {"8003", "8004"}
+
+
+WORDS = (b"SLOTS", b"SHARDS", b"NODES", b"INFO", b"MYID")
+
+
+def test_a_reply_is_built_and_packed_once_while_nothing_changes() -> None:
+    guide = guide_of(N1, ring_of("n1 n2 n3 n4"), Known(doors(N1, N2, N3, N4)))
+    for word in WORDS:
+        assert guide.tell(word) is guide.tell(word)
+    for word, version in product(WORDS[:2], (2, 3)):
+        packed = pack(guide.tell(word), version)
+        assert packed is pack(guide.tell(word), version)
+        assert packed == pack(tuple(guide.tell(word)), version)
+
+
+def test_a_kept_reply_follows_each_change_of_ring_ports_and_health() -> None:
+    rng, ring, known, cut = Random(1), ring_of("n1 n2 n3 n4"), Known(doors(N1, N2, N3, N4)), set()
+    guide = Guide(N1, lambda: ring, known, lambda node: node not in cut)
+    for step in range(60):
+        node = rng.choice((N1, N2, N3, N4))
+        match step % 5:
+            case 0:
+                known.doors[node] = rng.choice(("", f"127.0.0.1:{9000 + step}"))
+            case 1:
+                known.down ^= {node}
+            case 2:
+                cut ^= {node}
+            case 3:
+                ring = replace(ring, epoch=ring.epoch + 1)
+            case 4:  # another branch can have the same epoch
+                ring = replace(ring, owners=ring.owners[::-1])
+        for word in WORDS:
+            assert pack(guide.tell(word)) == pack(guide_of(N1, ring, known, *cut).tell(word)), step

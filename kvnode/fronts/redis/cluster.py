@@ -22,6 +22,7 @@ from itertools import groupby
 from typing import NamedTuple, Protocol
 
 from kvnode.core.functions import Pairs, Problem, Reply
+from kvnode.fronts.redis.resp import CachedArray
 from kvnode.protocol.ring import SLOTS, Member, Ring, majority
 from kvnode.protocol.types import NodeId
 
@@ -68,6 +69,10 @@ class Guide:
         self._ring = ring
         self._neighbours = neighbours
         self._connected = connected
+        self._replies: dict[bytes, Reply] = {}
+        """By subcommand. Only those of the table of commands get here."""
+        self._replies_for: tuple[Ring, list[tuple[str, bool]]] | None = None
+        """All that they depend on: the ring, and each member's port and health."""
 
     def better(self, slot: int) -> Problem | None:
         """MOVED, if a client does better to ask another node for this slot."""
@@ -84,17 +89,26 @@ class Guide:
         return None
 
     def tell(self, word: bytes) -> Reply:
-        """The reply to a subcommand of CLUSTER."""
+        """The reply to a subcommand of CLUSTER. It is kept, because each new client asks for one."""
         ring = self._ring()
+        members = [(self._neighbours.door_of(m.id), self._up(m.id)) for m in ring.members]
+        if (ring, members) != self._replies_for:
+            self._replies.clear()
+        self._replies_for = ring, members
+        if word not in self._replies:
+            self._replies[word] = self._build_reply(ring, word)
+        return self._replies[word]
+
+    def _build_reply(self, ring: Ring, word: bytes) -> Reply:
         stretches = self._stretches(ring)
         known = [member for member in ring.members if self._neighbours.door_of(member.id)]
         if not stretches:
             return NO_CLUSTER
         match word:
             case b"SLOTS":
-                return tuple((s.first, s.last, self._place(ring, s.node)) for s in stretches)
+                return CachedArray((s.first, s.last, self._place(ring, s.node)) for s in stretches)
             case b"SHARDS":
-                return tuple(self._shard(ring, member, stretches) for member in known)
+                return CachedArray(self._shard(ring, member, stretches) for member in known)
             case b"NODES":
                 return "".join(self._line(ring, member, stretches) for member in known).encode()
             case b"MYID":

@@ -18,6 +18,7 @@ second line is a word, if the lines between them are the lengths of those words.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 
 import hiredis
 
@@ -364,6 +365,19 @@ class Verbatim(bytes):
     __slots__ = ()
 
 
+class CachedArray(tuple[Reply, ...]):
+    """An array that is sent many times, and packed once for each version of the protocol."""
+
+    def __init__(self, _: Iterable[Reply]) -> None:
+        self._packed: dict[int, bytes] = {}
+
+    def packed(self, version: int) -> bytes:
+        """The array as RESP2 or RESP3."""
+        if version not in self._packed:
+            self._packed[version] = pack(tuple(self), version)
+        return self._packed[version]
+
+
 def pack_pushes(reply: Reply) -> bytes:
     """The confirmations of SUBSCRIBE and its relatives, or their error."""
     return reply if type(reply) is Packed else pack(reply)
@@ -402,4 +416,6 @@ def pack(reply: Reply, version: int = 2) -> bytes:
         case NullArray():
             return NULL_ARRAY[version]
         case tuple():
+            if type(reply) is CachedArray:
+                return reply.packed(version)
             return b"*%d\r\n" % len(reply) + b"".join([pack(part, version) for part in reply])
