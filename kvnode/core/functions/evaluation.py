@@ -86,9 +86,10 @@ class ScriptResult(Struct, array_like=True, omit_defaults=True, gc=False):
     messages: tuple[tuple[int, Publication], ...] = ()
     """What it would publish, each with the number of its step."""
     missing_keys: tuple[bytes, ...] = ()
-    """Undeclared keys that a script has used, and that the job lacks."""
+    """Undeclared keys that a script has used, and that the job lacks. The result counts only if
+    they have no value."""
     missing_pages: dict[bytes, bytes] | None = None
-    """Key -> digest. If any key or page is missing, nothing else of this result counts."""
+    """Key -> digest. If any page is missing, nothing else of this result counts."""
     refusal: Problem | None = None
     """Why the changes cannot be stored. It replaces all replies."""
     exceeded: bool = False
@@ -104,6 +105,8 @@ class ScriptResult(Struct, array_like=True, omit_defaults=True, gc=False):
     """What the changes do to lists and streams."""
     memory: int = 0
     """The size of the pages that it has read or asked for, with that of their elements as objects."""
+    cut_short: bool = False
+    """Whether commands were refused, because too many followed a missing key. Then it never counts."""
 
 
 _encode = msgspec.msgpack.Encoder().encode

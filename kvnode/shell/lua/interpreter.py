@@ -211,7 +211,9 @@ class Interpreter:
             ended_ns = self._cpu_ns()
             work_us.append((ended_ns - began_ns) // 1000)
             began_ns = ended_ns
-        result = shared.paging.result(packed, {} if shared.missing else changed)
+        cut_short = shared.calls_ahead > config.SCRIPT_CALLS_AHEAD
+        result = shared.paging.result(packed, {} if cut_short else changed)
+        result.cut_short = cut_short
         result.work_us = tuple(work_us)
         result.latest = self._latest
         result.messages = self._messages
@@ -219,7 +221,7 @@ class Interpreter:
             result.unsupported = tuple(shared.unsupported)
         if shared.missing:
             result.missing_keys = tuple(shared.missing)
-        elif len(job.contents) > 1:
+        if len(job.contents) + len(shared.missing) > 1:
             result.unused_keys = tuple([key for key in job.contents if key not in shared.used])
         return result
 

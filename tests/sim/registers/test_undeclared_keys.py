@@ -9,6 +9,8 @@ import pytest
 from kvnode import config
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import DEFAULT, EVENTUAL
+from kvnode.sim.world import lua
+from tests.harness.fronts.lua import evaluate
 from tests.harness.sim.dialogue import ask, send
 from tests.harness.sim.guarding import world_of
 from tests.harness.sim.scripts import ScriptClients, SimLua, run_script
@@ -86,3 +88,87 @@ def test_a_script_with_an_eventual_key_fails_alone(world) -> None:
     replies = [run_script(world, "n1", b"return redis.call('incr', '%b')" % n, b"k") for n in names]
     world.run_until(lambda: all(replies))
     assert "mode eventual" in replies.pop(2)[0].text and replies == [[1]] * 3
+
+
+# ---- a run stands if the keys that it lacked have no value -------------------------------------
+
+
+def world_with_runs(nodes: int):
+    """A world, and the list that gets the job of each Lua run."""
+    world, runs = world_of(nodes), []
+    lua.SimLua(world, lambda job: runs.append(job) or evaluate(job), (1, 30))
+    return world, runs
+
+
+@pytest.mark.parametrize("nodes", [3, 5])
+@pytest.mark.parametrize("earlier", ["PING", "DEL {}", "PEXPIRE {} 1"])
+def test_a_script_runs_once_if_its_undeclared_keys_have_no_value(nodes, earlier) -> None:
+    """Whether they were never written, are deleted or have expired, here or on other nodes."""
+    world, runs = world_with_runs(nodes)
+    names = [f"job:{n}" for n in range(1, 7)]
+    for name in names if earlier != "PING" else ():
+        ask(world, "n1", f"SET {name} 7")
+        ask(world, "n1", earlier.format(name))
+    world.run(1_000)
+    script = (
+        b"for n = 1, 6 do redis.call('incr', 'job:' .. n) end return redis.call('incr', KEYS[1])"
+    )
+
+    assert reply_to(world, script, b"id") == 1
+
+    assert len(runs) == 1
+    assert ask(world, "n2", f"MGET {' '.join(names)}") == [[b"1"] * 6]
+
+
+def test_a_run_that_stands_publishes_once(world) -> None:
+    messages, wire = [], world.node("n2").door.connect()
+    wire.on_message = lambda message: messages.append(message[-1])
+    send(wire, "SUBSCRIBE news")
+    world.run(500)
+    assert reply_to(world, b"return redis.call('publish', 'news', redis.call('incr', 'new'))") == 1
+    world.run(500)
+    assert messages == [b"1"]
+
+
+def test_the_absence_of_an_undeclared_key_is_validated_at_the_commit() -> None:
+    """The node that runs the script has missed the key's write."""
+    world = world_of(3)
+    SimLua(world)
+    world.network.holds_cut = 0.0
+    world.partition({"n1"}, {"n2", "n3"})
+    ask(world, "n2", "SET lock taken")
+    world.run(50)
+    world.heal()
+    script = b"return redis.call('get', 'lock') or redis.call('incr', KEYS[1])"
+
+    assert reply_to(world, script, b"entered") == b"taken"
+
+    assert ask(world, "n2", "GET entered") == [None]
+
+
+def test_undeclared_keys_without_a_value_count_for_the_limit(world, monkeypatch) -> None:
+    monkeypatch.setattr(config, "TRANSACTION_KEYS_MAX", 5)
+    script = b"for n = 1, %d do redis.call('get', n) end return redis.call('incr', KEYS[1])"
+    assert "6 keys; the limit is 5" in reply_to(world, script % 5, b"k").text
+    assert reply_to(world, script % 4, b"k") == 1
+
+
+@pytest.mark.parametrize("calls", [4, 5, 6, 9])
+def test_a_run_that_was_cut_short_does_not_stand(world, monkeypatch, calls) -> None:
+    monkeypatch.setattr(config, "SCRIPT_CALLS_AHEAD", 5)
+    reply_to(world, b"for n = 1, %d do redis.pcall('incr', 'new') end" % calls, b"k")
+    assert ask(world, "n1", "GET new") == [b"%d" % calls]
+
+
+def test_a_script_is_dated_after_the_deletion_that_it_sees() -> None:
+    """Also if the key is deleted while the script runs."""
+    world = world_of(3)
+    SimLua(world, (600, 600))
+    ask(world, "n2", "SET lock taken")
+    script = b"local t = redis.call('time') return redis.call('get', 'lock') or t[1] * 1e6 + t[2]"
+    replies = run_script(world, "n1", script, b"k")
+    world.run(20)
+    deleted_ms = world.wall_ms
+    ask(world, "n2", "DEL lock")
+    world.run_until(lambda: bool(replies))
+    assert replies[0] >= deleted_ms * 1000

@@ -2,7 +2,7 @@
 
 Promises: a command answers as it does outside a script, and one that fails changes nothing. Time
 stands still during a script. Never: waits for a key or a page that its job lacks: it notes them, and
-goes on as if the key were empty, to find what else is missing. Such a run is discarded.
+goes on as if the key were empty, to find what else is missing. The node decides whether such a run counts.
 """
 
 from __future__ import annotations
