@@ -15,7 +15,7 @@ from pathlib import Path
 
 import psutil
 
-from bench.headline import OURS
+from bench.headline import OURS, OURS_ON_FIVE
 from bench.page import publish, table
 from bench.rates import version_of
 from bench.results import ROOT, Samples, ratios, spread
@@ -27,7 +27,7 @@ RUNS = 3
 LIBRARIES = {"Celery": "celery", "BullMQ": "bullmq"}
 METHOD = f"""\
 One producer sends {JOBS:,} small jobs, and then one worker with default settings runs them.
-Three nodes with fsync, beside one Redis with `appendfsync always`.
+Three or five nodes with fsync, beside one Redis with `appendfsync always`.
 The median of {RUNS} interleaved runs, and their range. Sending includes the producer's start.
 CPU time is that of all nodes with their Lua processes, from the producer's start to the last job."""
 SENT, RUN, CPU = "jobs sent per second", "jobs run per second", "CPU ms a job"
@@ -75,7 +75,7 @@ def measure(application: Application, library: str, pids: list[int]) -> dict[str
         return {SENT: sent, RUN: rate, CPU: 1000 * (cpu_seconds(pids) - used) / JOBS}
 
 
-def one_run(source: Path | None) -> dict[str, float]:
+def one_run(source: Path | None, nodes: int) -> dict[str, float]:
     """Each library on new nodes of this checkout; without one, on a new Redis."""
     figures: dict[str, float] = {}
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
@@ -83,7 +83,7 @@ def one_run(source: Path | None) -> dict[str, float]:
         if source is None:
             url = stack.enter_context(one_redis(home))
         else:
-            addresses, pids, _ = kvnode(home / "nodes", stack, source=source)
+            addresses, pids, _ = kvnode(home / "nodes", stack, source=source, count=nodes)
             url = f"redis://{addresses[0]}"
         for name, library in LIBRARIES.items():
             (home / library).mkdir()
@@ -97,12 +97,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("checkout", type=Path, nargs="?")
     other = parser.parse_args().checkout
-    servers: dict[str, Path | None] = {OURS: ROOT, "Redis": None}
+    servers: dict[str, Path | None] = {OURS: ROOT, OURS_ON_FIVE: ROOT, "Redis": None}
     if other:
         servers[version_of(other)] = other.resolve()
     samples: Samples = {name: {} for name in servers}
     for name in list(servers) * RUNS:
-        for quantity, value in one_run(servers[name]).items():
+        for quantity, value in one_run(servers[name], 5 if name == OURS_ON_FIVE else 3).items():
             samples[name].setdefault(quantity, []).append(value)
     head, rows = ["", *servers, *["ratio"] * bool(other)], []
     for quantity, ours in samples[OURS].items():
@@ -111,7 +111,7 @@ def main() -> None:
         rows.append([quantity, *cells, *([spread(ratios(ours, values[-1]), 2)] if other else [])])
     if other:
         print(table(head, rows))
-    published = table(head[:3], [row[:3] for row in rows])  # without the other checkout
+    published = table(head[:4], [row[:4] for row in rows])  # without the other checkout
     publish("celery", METHOD, published, samples=samples)
 
 

@@ -9,12 +9,13 @@ from xml.sax.saxutils import escape
 from bench.results import Samples, ratios
 
 OURS = "kvnode strong"
+OURS_ON_FIVE = f"{OURS}, 5 nodes"
 OPERATIONS = {"put": "writes", "get": "reads"}
 CONNECTIONS = (256, 8, 1)
 NOTICEABLE = 1.1
 """A smaller factor between two systems is noise."""
 BLUE, GREY = "#5fb0f5", "#9aa5b1"
-PANEL_WIDTH, LABEL_WIDTH, BAR_WIDTH, LINE = 380, 120, 190, 18
+PANEL_WIDTH, LABEL_WIDTH, BAR_WIDTH, LINE = 420, 160, 190, 18
 
 
 def workload(op: str, connections: int) -> str:

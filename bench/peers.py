@@ -10,15 +10,21 @@ import tempfile
 from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import ExitStack
+from functools import partial
 from itertools import product
 from pathlib import Path
 
 from bench.generator import built, by_generator, figures, wait_until_idle
-from bench.headline import CONNECTIONS, OPERATIONS, quantity, workload
+from bench.headline import CONNECTIONS, OPERATIONS, OURS_ON_FIVE, quantity, workload
 from bench.page import publish, table
 from bench.results import Samples, in_turn, spread
-from bench.systems import ETCD, EVENTUAL, MEMCACHED, REDIS, STRONG, VALUE_BYTES, System
+from bench.systems import ETCD, EVENTUAL, MEMCACHED, REDIS, STRONG, VALUE_BYTES, System, kvnode
 
+FIVE_NODES = STRONG._replace(
+    name=OURS_ON_FIVE,
+    promise="is the same on the default cluster of `kvctl up`, where three of five nodes own each key.",
+    start=partial(kvnode, count=5),
+)
 MOST = max(CONNECTIONS)
 LENGTHS = {
     ("get", 1): 0.5,
@@ -82,7 +88,14 @@ def main() -> None:
     options = parser.parse_args()
     if min(options.seconds, options.rounds, options.keys) <= 0:
         parser.error("seconds, rounds and keys must be positive")
-    wanted = [STRONG, EVENTUAL, REDIS, ETCD, *([MEMCACHED] if options.memcached else [])]
+    wanted = [
+        STRONG,
+        FIVE_NODES,
+        EVENTUAL,
+        REDIS,
+        ETCD,
+        *([MEMCACHED] if options.memcached else []),
+    ]
     absent = [
         f"- {each.name} was not installed, and is left out." for each in wanted if each.missing
     ]

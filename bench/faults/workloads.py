@@ -101,6 +101,11 @@ def _commands(n: int, _: bytes) -> Request:
     return redis(("SET|r:{}|1", "GET|r:{}", "INCR|r:{}")[n % 3].format(n % KEYS))
 
 
+def _mget(n: int, _: bytes) -> Request:
+    """Reads 16 keys of `_commands`, away from those that it is writing."""
+    return redis("MGET|" + "|".join(f"r:{(n - age) % KEYS}" for age in range(20, 36)))
+
+
 def _eventual(n: int, _: bytes) -> Request:
     command = ("SET|e:{}|1", "GET|e:{}", "DEL|e:{}")[n % 3].format(n % KEYS)
     return redis("KV.MODE|eventual", command)
@@ -154,6 +159,7 @@ def etcd(n: int, _: bytes) -> Request:
 AT_PORTS: dict[str, Workload] = {
     "Redis": _commands,
     "Redis, eventual": _eventual,
+    "MGET": _mget,
     "MULTI": transaction,
     "script": lambda n, _: redis(f"EVAL|{SCRIPT}|1|s:{n % KEYS}"),
     "SCAN": _scan,
