@@ -16,6 +16,12 @@ BEAT_MS = 250
 DIRECT_BEATS_MAX = 32
 """Members of larger clusters hear of each other by gossip alone."""
 
+REST_AFTER_MS = 5_000
+"""A node without requests, writes and events for so long sends its heartbeats together with its peers."""
+
+REST_MEMBERS_MAX = 9
+"""Larger clusters do not rest: the probes of their round trips would wait behind too many heartbeats."""
+
 GOSSIP_MS = 1_000
 """How often a node sends its table of members to others."""
 

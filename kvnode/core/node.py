@@ -102,7 +102,7 @@ class Node:
         """No timer is served before this."""
         self._next_slow: Millis = 0.0
         self._stirred = False
-        """Whether the last turn said anything but heartbeats: something may be under way."""
+        """Whether the last turn said anything but heartbeats, and not at rest: something may be under way."""
         self._mechanisms = Mechanisms()
         self._judge = Judge(local)
         self._losses = Losses(local, self._on_store_lost)
@@ -481,7 +481,9 @@ class Node:
                 self._evictor.on_written(turn.aside.registers)
             for service in self.services:
                 service.on_turn(turn)
-        self._stirred = bool(turn.sends or turn.acks)
+        if turn.writes or (turn.aside and turn.aside.registers):
+            self.membership.rest.keys_written = True
+        self._stirred = bool(turn.sends or turn.acks) and not self.membership.rest.resting
         return turn
 
     def _tick(self, now: Millis) -> None:

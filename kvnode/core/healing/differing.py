@@ -48,6 +48,8 @@ class Differing:
         self._local = local
         self._routes = local.routes
         self._pairs: dict[Pair, PairState] = {}
+        self.newly_unlike = False
+        """Whether roots have shown a new difference since the last call of `due`."""
 
     def __contains__(self, pair: object) -> bool:
         """Whether a partition and an owner are known to differ."""
@@ -97,6 +99,7 @@ class Differing:
         self.note(pair, UNLIKE)
         one = self._pairs.get(pair)
         if one is not None and one.roots != roots:
+            self.newly_unlike = True
             one.roots, one.wait = roots, config.REPAIR_AGAIN_MS
             one.due = min(one.due, self._local.now + config.REPAIR_AGAIN_MS)
 
@@ -116,6 +119,7 @@ class Differing:
             for partition, peer in list(self._pairs):
                 if peer not in (local.routes.peers[partition] or ()):
                     del self._pairs[partition, peer]
+        self.newly_unlike = False
         found = []
         for pair, one in self._pairs.items():
             if one.due <= now and pair[1] not in local.peers.avoided:

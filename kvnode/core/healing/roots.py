@@ -38,7 +38,7 @@ class Roots:
         self._next: Millis = 0.0
         """When the next peer is told. Invariant: within the time in which all take turns."""
         self._known: dict[Partition, tuple[int, bytes]] = {}
-        """Partition -> the second in which it changed last, and its root since then. Most partitions
+        """Partition -> the second in which it was last looked at, and its root then. Most partitions
         rest most of the time."""
 
     def rows_for_nodes(self) -> tuple[Handled, ...]:
@@ -62,14 +62,18 @@ class Roots:
 
     def _root(self, partition: Partition) -> bytes:
         """The root of a partition; empty while it is being written to."""
-        tree, span = self._local.store.tree, span_of(partition, self._local.routes.ring.q)
+        tree = self._local.store.tree
+        looked_at, root = self._known.get(partition, (0, b""))
+        if tree.last_changed < looked_at:
+            return root
+        span = span_of(partition, self._local.routes.ring.q)
         changed = tree.changed(span)
         if changed >= tree.second - 1:
             return b""
-        known = self._known.get(partition)
-        if known is None or known[0] != changed:
-            known = self._known[partition] = changed, tree.hash(span)[:PREFIX_BYTES]
-        return known[1]
+        if changed >= looked_at:
+            root = tree.hash(span)[:PREFIX_BYTES]
+        self._known[partition] = tree.second, root
+        return root
 
     def on_tick(self, now: Millis) -> None:
         """Send the roots whose turn it is. All take turns within a thirtieth of a round of

@@ -145,7 +145,8 @@ class Schedule:
     @property
     def wake_at(self) -> Millis:
         """At once while an exchange waits to begin."""
-        return AT_ONCE if self._queue and not self.paused else NO_TIMER
+        waiting = self._queue or self._differing.newly_unlike
+        return AT_ONCE if waiting and not self.paused else NO_TIMER
 
     @property
     def busy(self) -> bool:

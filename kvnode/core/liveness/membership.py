@@ -36,6 +36,7 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.core.liveness.detector import Arrivals
 from kvnode.core.liveness.lately import Lately
+from kvnode.core.liveness.rest import Rest
 from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
@@ -100,6 +101,7 @@ class Membership:
         self._next_beat: Millis = 0.0
         """When the next heartbeat is due. Invariant: at most `GOSSIP_MS` from now."""
         self._next_gossip: Millis = 0.0
+        self.rest = Rest(local)
         self._stopping = False
         self._ticked: Millis | None = None
         self._kept = Lately(2 * local.settings.write_deadline_ms, config.UNKNOWN_AGE)
@@ -351,11 +353,13 @@ class Membership:
             if now - self._ticked < 2 * config.BEAT_MS:  # else the silence may be its own
                 self._notice_silence()
         self._ticked = now
-        if now >= self._next_beat:
-            self._next_beat = now + (config.BEAT_MS if self._small else config.GOSSIP_MS)
+        if self.rest.is_due(self._next_beat):
+            self._next_beat = self.rest.next_beat(
+                config.BEAT_MS if self._small else config.GOSSIP_MS
+            )
             self._beat(now)
-        if now >= self._next_gossip:
-            self._next_gossip = now + config.GOSSIP_MS
+        if self.rest.is_due(self._next_gossip):
+            self._next_gossip = self.rest.next_due(config.GOSSIP_MS)
             self._gossip()
 
     def announce_stop(self) -> None:

@@ -128,7 +128,7 @@ def leaf_hash(entries: Iterable[tuple[bytes, bytes]]) -> bytes:
 class HashTree:
     """The tree of one node."""
 
-    __slots__ = ("_entries", "_pages", "_slots", "_written", "second")
+    __slots__ = ("_entries", "_pages", "_slots", "_written", "last_changed", "second")
 
     def __init__(self) -> None:
         self._pages: dict[int, array[int]] = {}
@@ -139,6 +139,8 @@ class HashTree:
         """The present second, on the scale that callers of `changed` use. It only grows."""
         self._written = [0] * SLOTS
         """Slot -> the second in which it changed last; 0 if it has not changed in this boot."""
+        self.last_changed = 0
+        """No slot has changed after this second."""
         self._entries: dict[bytes, Words] = {}
         """Digest and key -> their entry, for records that may be replaced soon."""
 
@@ -197,6 +199,7 @@ class HashTree:
             self._written,
             self.second,
         )
+        self.last_changed = now
         for leaf, first, second in flips:
             slot = leaf >> 6
             page = pages.get(slot)
@@ -224,7 +227,7 @@ class HashTree:
             pages[slot] = page if own == base else array("Q", _xor(own, base, page.tobytes()))
             firsts[slot] ^= more_firsts[slot]
             seconds[slot] ^= more_seconds[slot]
-            self._written[slot] = self.second
+            self._written[slot] = self.last_changed = self.second
 
     def replace(self, leaf: int, entries: Iterable[tuple[bytes, bytes]]) -> bool:
         """Compute a leaf anew from its keys and their digests. True if it was wrong."""
