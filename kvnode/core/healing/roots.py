@@ -40,6 +40,8 @@ class Roots:
         self._known: dict[Partition, tuple[int, bytes]] = {}
         """Partition -> the second in which it was last looked at, and its root then. Most partitions
         rest most of the time."""
+        self._tree = local.store.tree
+        """The tree that those are of. A rebuilt table has a new one."""
 
     def rows_for_nodes(self) -> tuple[Handled, ...]:
         """The messages of members, and their handlers."""
@@ -63,6 +65,9 @@ class Roots:
     def _root(self, partition: Partition) -> bytes:
         """The root of a partition; empty while it is being written to."""
         tree = self._local.store.tree
+        if tree is not self._tree:
+            self._tree = tree
+            self._known.clear()
         looked_at, root = self._known.get(partition, (0, b""))
         if tree.last_changed < looked_at:
             return root

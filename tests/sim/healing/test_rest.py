@@ -8,6 +8,7 @@ import pytest
 
 from kvnode import config
 from kvnode.config import Settings
+from kvnode.sim.world.tree import RememberingTree
 from kvnode.sim.world.world import World
 from tests.harness.sim.guarding import world_of
 from tests.harness.sim.repairs import plant
@@ -77,3 +78,13 @@ def test_a_write_that_an_owner_missed_without_a_hint_is_repaired_once_it_shows(w
     machines = world.nodes.values()
     world.run_until(lambda: any(each.node.differing for each in machines), within_ms=4_000)
     world.run_until(lambda: world.converged, within_ms=100)
+
+
+def test_the_roots_of_a_rebuilt_table_are_computed_anew(world) -> None:
+    """Its tree is a new one, in which nothing has changed lately."""
+    world.wait(world.put("k", "v", "n1"))
+    world.run(5_000)
+    first = world.node(world.owners("k")[0])
+    assert not first.node.differing
+    first.disk.tree = RememberingTree()
+    world.run_until(lambda: bool(first.node.differing), within_ms=2_500)

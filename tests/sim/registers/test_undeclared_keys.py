@@ -120,6 +120,13 @@ def test_a_script_runs_once_if_its_undeclared_keys_have_no_value(nodes, earlier)
     assert ask(world, "n2", f"MGET {' '.join(names)}") == [[b"1"] * 6]
 
 
+@pytest.mark.parametrize("value", [b"x", b""])
+def test_a_run_does_not_stand_if_one_of_those_keys_has_a_value(world, value) -> None:
+    reply_to(world, b"redis.call('set', KEYS[1], '%b')" % value, b"b")
+    world.run(500)
+    assert reply_to(world, b"return redis.call('exists', 'a', 'b', 'c')", b"k") == 1
+
+
 def test_a_run_that_stands_publishes_once(world) -> None:
     messages, wire = [], world.node("n2").door.connect()
     wire.on_message = lambda message: messages.append(message[-1])
@@ -149,7 +156,7 @@ def test_the_absence_of_an_undeclared_key_is_validated_at_the_commit() -> None:
 def test_undeclared_keys_without_a_value_count_for_the_limit(world, monkeypatch) -> None:
     monkeypatch.setattr(config, "TRANSACTION_KEYS_MAX", 5)
     script = b"for n = 1, %d do redis.call('get', n) end return redis.call('incr', KEYS[1])"
-    assert "6 keys; the limit is 5" in reply_to(world, script % 5, b"k").text
+    assert "6 keys; the limit is 5" in str(reply_to(world, script % 5, b"k"))
     assert reply_to(world, script % 4, b"k") == 1
 
 
