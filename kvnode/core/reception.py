@@ -276,6 +276,8 @@ class Reception:
         """The answer to a request of this node's own, or to one that it has forwarded."""
         if sender == self._local.me:
             return self.tasks.on_answer(answer)
+        if type(answer) is not Written and not self._forwarder.awaits(answer.rid):
+            self.batch_reads.on_early_reply(sender, answer.rid)
         return self._forwarder.on_reply(sender, answer)
 
     def check_invariants(self) -> None:

@@ -311,6 +311,19 @@ class BatchReads:
             self._decide(batch, [place for each in batch.uncounted for place in batch.count(*each)])
             batch.uncounted.clear()
 
+    def on_early_reply(self, sender: NodeId, rid: int) -> None:
+        """The reply to a get may have overtaken the answer which says that its owner has taken it over."""
+        for asked, batch in self._asked.items():
+            question = batch.questions[asked]
+            if (
+                question.peer == sender
+                and question.rids
+                and question.rids[0] <= rid <= question.rids[-1]
+            ):
+                index = question.confirmed + bisect_left(question.rids, rid)
+                batch.plain = False
+                self._leave_to_owner(batch, question, [index])
+
     def _leave_to_owner(self, batch: BatchRead, question: Question, differing: list[int]) -> None:
         """Have the forwarder wait for the gets that a peer has taken over."""
         for index in differing:

@@ -210,6 +210,10 @@ class Forwarder:
 
     # ---- answers ---------------------------------------------------------------------------
 
+    def awaits(self, rid: int) -> bool:
+        """Whether an attempt with this id is open."""
+        return rid in self._pending
+
     def on_reply(self, sender: NodeId, reply: Got | Written | Failed) -> None:
         """An owner's answer, passed on under the client's own request id."""
         local = self._local

@@ -150,6 +150,15 @@ def test_a_get_that_may_be_taken_over_is_not_forwarded_as_well():
     assert five.trip(five.get(five.key)[::-1]) == []
 
 
+def test_the_reply_to_a_get_may_come_before_the_word_that_it_was_taken_over():
+    five, value = Five(EVENTUAL), b"x" * 200_000
+    five.store(five.key, five.owners(five.key), value=value)
+    ((owner, question),) = five.get(five.key, r=1)
+    answer, reply = to(N1, five.nodes[owner].say(N1, question))
+    assert shown(five.n1.hear(owner, reply, answer)) == {five.key: [value]}
+    assert not five.n1.node.busy
+
+
 def test_a_stopping_owner_takes_no_get_over():
     five = Five()
     five.store(five.key, five.owners(five.key), value=b"x" * 200_000)

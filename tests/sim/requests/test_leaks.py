@@ -64,6 +64,7 @@ def test_the_number_of_objects_does_not_grow_with_the_number_of_requests(nodes, 
         for lines in JOB * ROUNDS:
             send(lines)
         world.run(config.FRONT_TIMEOUT_MS)
+        world.run_until(lambda: not any(n.local.contention.keys for n in world.nodes.values()))
         return instances()
 
     first = work()

@@ -12,15 +12,17 @@ from tests.harness.sim.doors import Client, ask, started
 
 def test_a_node_that_has_recovered_gets_its_share_back():
     world = started(nodes=5)
-    first, via = world.owners("k")[0], world.stranger("k")
-    served = world.node(first).local.counters
+    via = world.stranger("k")
+    world.wait(world.get("k", via))
+    (first,) = [name for name, node in world.nodes.items() if node.local.budget.forwarded]
+    served = world.node(first).local.budget
 
     def gets_at_the_first_owner():
-        before = served["gets"]
+        before = served.forwarded
         for _ in range(10):
             world.wait(world.get("k", via))
         world.run(500)
-        return served["gets"] - before
+        return served.forwarded - before
 
     world.network.weather[first, via] = Weather(tenths(100))
     assert gets_at_the_first_owner() == 1
@@ -32,9 +34,13 @@ def test_a_node_that_has_recovered_gets_its_share_back():
 def test_nothing_is_forwarded_to_a_node_that_has_announced_its_stop():
     world = started(nodes=5)
     via = world.stranger("k")
-    world.node(world.owners("k")[0]).terminate(lambda: None)
+    stopping = world.node(world.owners("k")[0])
+    budget = stopping.local.budget
+    stopping.terminate(lambda: None)
     world.run(100)
     assert world.wait(world.get("k", via)).values == []
+    world.wait(world.put("k", "v", via))
+    assert budget.forwarded == 0
     assert world.node(via).local.counters["forwarded"] == 1
 
 

@@ -458,13 +458,13 @@ def test_a_write_that_arrives_after_its_deadline_is_not_applied(world: World) ->
 
 
 def test_any_node_takes_any_request_in_one_hop(four: World) -> None:
-    """A node that does not own the key passes the request to one that does, and the answer back."""
+    """A node that does not own the key passes a put to one that does, and reads the owners itself."""
     world = four
     stranger = world.stranger("k")
     world.wait(world.put("k", "v", via=stranger))
     assert world.wait(world.get("k", via=stranger)).values == [b"v"]
     forwarded = {name: node.local.counters["forwarded"] for name, node in world.nodes.items()}
-    assert forwarded == {**dict.fromkeys(world.nodes, 0), stranger: 2}
+    assert forwarded == {**dict.fromkeys(world.nodes, 0), stranger: 1}
     world.settle()
     assert world.node(stranger).disk.keys == []
 
