@@ -27,7 +27,7 @@ from bench.results import ROOT, ratios, spread
 from kvnode.core.placement.founding import found
 from kvnode.core.placement.plan import plan_of
 from kvnode.protocol.requests import Change, ChangeKind
-from kvnode.protocol.ring import Ring
+from kvnode.protocol.ring import GROUPED, SPREAD, Ring
 from kvnode.protocol.shares import settled
 from kvnode.shell.serve import tune_interpreter
 
@@ -67,9 +67,9 @@ WORKLOADS = {
 }
 
 
-def grown(ring: Ring) -> Ring:
+def grown(ring: Ring, placement: str = SPREAD) -> Ring:
     """A ring with the owners that it has if all members but three join one by one."""
-    current = found(ring.cluster, ring.members[:3], ring.n, ring.q)
+    current = found(ring.cluster, ring.members[:3], ring.n, ring.q, placement=placement)
     for member in ring.members[3:]:
         plan = plan_of(current, [Change(ChangeKind.JOIN, member.id, member)])
         assert not plan.problem, plan.problem
@@ -84,7 +84,11 @@ def regrouped(ring: Ring) -> Ring:
     return replace(ring, owners=settled(plan_of(grown(ring), (), regroup=True).ring).owners)
 
 
-PLACEMENTS: dict[str, Callable[[Ring], Ring]] = {"": grown, "regrouped": regrouped}
+PLACEMENTS: dict[str, Callable[[Ring], Ring]] = {
+    "": grown,
+    "regrouped": regrouped,
+    GROUPED: partial(grown, placement=GROUPED),
+}
 
 
 class Shape(NamedTuple):
@@ -97,7 +101,7 @@ class Shape(NamedTuple):
         return f"{self.nodes} nodes, {self.placement}".removesuffix(", ")
 
 
-SHAPES = [Shape(4), Shape(5), Shape(9), Shape(9, "regrouped")]
+SHAPES = [Shape(4), Shape(5), Shape(9), Shape(9, "regrouped"), Shape(5, GROUPED)]
 
 
 def parse_shape(text: str) -> Shape:
@@ -164,7 +168,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     add_list = partial(parser.add_argument, nargs="+")
     add_list("--work", choices=WORKLOADS, default=list(WORKLOADS))
-    add_list("--nodes", type=parse_shape, default=SHAPES, help="such as 4 9 9:regrouped")
+    add_list("--nodes", type=parse_shape, default=SHAPES, help="such as 4 5:groups 9:regrouped")
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     parser.add_argument("--source", help="another checkout, whose nodes are measured")
     options = parser.parse_args()

@@ -561,6 +561,8 @@ def in_force(plan: Plan, ring: Ring) -> bool:
     gone = {*ring.leaving, *ring.former}
     if plan.regroup and _final_owners(ring) != _final_owners(plan.ring):
         return False
+    if plan.keep_groups not in (None, ring.keeps_groups):
+        return False
     return bool(plan.staged) and ring.epoch > plan.epoch and comes <= members and goes <= gone
 
 

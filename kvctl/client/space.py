@@ -92,6 +92,14 @@ def space_problems(plan: Plan, cluster: ClusterReport) -> list[str]:
     return lacking_space(cluster, needed, headrooms=1)
 
 
+def needs_less_space(fallback: Plan, plan: Plan, cluster: ClusterReport) -> bool:
+    """Whether the plan of the fewest moves does anything, and fewer nodes lack the space for it."""
+    if fallback.problem or not fallback.fewest_moves:
+        return False
+    useful = bool(fallback.changes or fallback.ring.moves)
+    return useful and len(space_problems(fallback, cluster)) < len(space_problems(plan, cluster))
+
+
 def must_fit(plan: Plan) -> bool:
     """Whether a commit checks disk space. A forced removal restores the majority, so it cannot wait."""
     return all(change.kind != ChangeKind.FORCE_REMOVE for change in plan.changes)

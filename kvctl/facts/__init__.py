@@ -12,6 +12,7 @@ thresholds.py    from where on a figure deserves a warning; the console uses the
 conditions.py    the conditions of `kvctl wait`
 shape.py         members, moves and how far they are; what a plan costs
 movetime.py      how long a move takes, by those that were measured
+growth.py        what more nodes would do to throughput
 replicasets.py   the replica sets, and what two lost nodes would cost
 racks.py         what the loss of each rack would cost
 guards.py        what must hold before the shape is changed

@@ -20,6 +20,7 @@ from msgspec import Struct
 
 from kvctl.client.space import disk_room
 from kvctl.facts.annotations import annotations_of, under_maintenance
+from kvctl.facts.growth import Slowdown, slowdown
 from kvctl.facts.health import UP, reports_of, size, states
 from kvctl.facts.racks import busiest
 from kvctl.facts.replicacount import positions
@@ -124,6 +125,8 @@ class Observation(Struct, frozen=True, kw_only=True):
     """Load -> how hard it presses on the member that has the most of it."""
     goals: dict[str, int] = {}
     """Load -> the pressure below which the node that was added for it has helped."""
+    slowdown: Slowdown | None = None
+    """Why one more member would serve fewer requests."""
 
     def helped(self, load: str) -> bool:
         """Whether the last growth for this load, if there was one, has reached its goal."""
@@ -213,6 +216,9 @@ def _grow(seen: Observation, high: dict[str, str]) -> Decision:
         load, reason = next(iter(high.items()))
         text = f"{reason}, but the last new node did not help: {NO_HELP[load]}"
         return Decision(Do.REST, "no-help", text)
+    if seen.slowdown and loads == (OPS,):
+        cause, cure = seen.slowdown
+        return Decision(Do.REST, "slower", f"{high[OPS]}, but {cause}; {cure}")
     rack = f"; rack {seen.rack} needs it" if seen.rack else ""
     return Decision(Do.GROW, "high", high[loads[0]] + rack, loads=loads)
 
@@ -331,6 +337,9 @@ class LoadMeter:
             last_is_needed=racked and not racks_suffice(members[:-1], copies),
             short_of_space=tuple(r.id for r in reports_of(cluster) if disk_room(r, HEADROOMS) == 0),
             leave_problems=tuple(leave_space_problems(cluster, members[-1].id, HEADROOMS)),
+            slowdown=slowdown(cluster, keeps_groups=ring.keeps_groups)
+            if copies == ring.n
+            else None,
         )
 
 

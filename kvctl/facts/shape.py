@@ -14,7 +14,8 @@ from itertools import zip_longest
 import msgspec
 from msgspec import Struct
 
-from kvctl.client.space import lacking_space, partition_bytes, space_problems
+from kvctl.client.space import lacking_space, must_fit, partition_bytes, space_problems
+from kvctl.facts.growth import slowdown_warnings
 from kvctl.facts.health import DOWN, held, reports_of, size, span, states, unsure_of, up_of
 from kvctl.facts.movetime import Work, mean_partition, speed_of, whole_move_s
 from kvctl.facts.quorums import Quorums, of_cluster, quorums_if_up
@@ -72,7 +73,7 @@ class Cost(Struct, frozen=True):
     racks: tuple[RackLoss, ...] = ()
     """What the loss of each rack would cost after it."""
     sets: tuple[ReplicaSets, ReplicaSets] | None = None
-    """The replica sets before and after it, if it regroups."""
+    """The replica sets before and after it, if it regroups or the cluster keeps groups."""
 
     @property
     def replicas_moved(self) -> int:
@@ -151,11 +152,15 @@ def cost(plan: Plan, cluster: ClusterReport) -> Cost:
         warnings=(
             *plan.warnings,
             *space_problems(plan, cluster),
+            *_ungrouped_warnings(plan),
             *_warnings(plan, cluster),
+            *slowdown_warnings(plan, cluster),
             *_rack_warnings(plan),
         ),
         racks=tuple(rack_losses(after.with_racks(changed_racks(cluster)))),
-        sets=(replica_sets(cluster.ring), replica_sets(after)) if plan.regroup else None,
+        sets=(replica_sets(cluster.ring), replica_sets(after))
+        if plan.regroup or after.keeps_groups
+        else None,
     )
 
 
@@ -262,6 +267,16 @@ def _warnings(plan: Plan, cluster: ClusterReport) -> Iterator[str]:
     quiet = [node for node in down if node not in goes]
     if quiet and plan.ring.moves:
         yield f"down: {', '.join(quiet)}. Transfers of their partitions are slower, or wait for them"
+
+
+def _ungrouped_warnings(plan: Plan) -> Iterator[str]:
+    """Say why a plan does not keep the groups."""
+    if plan.fewest_moves:
+        reason = "disks lack the room" if must_fit(plan) else "a forced removal has no time"
+        yield (
+            f"{reason} to keep the groups, so this plan makes the fewest moves. "
+            "The next plan that fits the disks restores the groups"
+        )
 
 
 def _rack_warnings(plan: Plan) -> Iterator[str]:

@@ -214,6 +214,8 @@ class Cluster:
             flags["--bootstrap"] = spec.bootstrap
         labels = {"--host-label": node.host, "--rack": node.rack, "--weight": str(node.weight)}
         flags |= {flag: label for flag, label in labels.items() if label not in ("", "1")}
+        if spec.placement:
+            flags["--placement"] = spec.placement
         if spec.config:
             flags["--config"] = spec.config
         if spec.secure:

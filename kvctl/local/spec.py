@@ -70,6 +70,8 @@ class ClusterSpec(Struct, frozen=True, kw_only=True):
     """The same for `allow_flush`."""
     preset: str = ""
     """The same for `preset`."""
+    placement: str = ""
+    """The placement that the founders are given. Empty if no flag gave one."""
 
     @property
     def base_port(self) -> int:

@@ -101,7 +101,7 @@ class Scaler:
         cluster = look(client)
         plan = client.admin.plan()
         of_others = _of_others(cluster, plan.changes)
-        seen = self._meter.read(cluster, of_others, self._clock(), regroup=plan.regroup)
+        seen = self._meter.read(cluster, of_others, self._clock(), regroup=plan.changes_placement)
         if seen.moving or 0 < self._epoch < cluster.ring.epoch:
             # The cool-down begins when the last move is done, whoever began it.
             self._changed_s = seen.now_s
@@ -264,9 +264,11 @@ def _of_others(cluster: ClusterReport, staged: Sequence[Change]) -> list[Change]
 def _keep_staged(client: Client, staged: Sequence[Change], kept: Sequence[Change]) -> None:
     """Withdraw the other staged changes. Nodes can only clear all."""
     if len(kept) < len(staged):
-        regroup = client.admin.plan().regroup
+        plan = client.admin.plan()
         client.admin.clear_staged()
-        if regroup:
+        if plan.keep_groups is not None:
+            client.admin.stage_regroup(keep=plan.keep_groups)
+        if plan.regroup:
             client.admin.stage_regroup()
         for change in kept:
             client.admin.stage(change.kind, change.node, change.member.id if change.member else "")
@@ -276,7 +278,7 @@ def _check_plan(plan: Plan, cluster: ClusterReport, kind: ChangeKind, node: str)
     if plan.epoch != cluster.ring.epoch:
         raise Conflict("the members have changed meanwhile")
     changes = [(change.kind, change.node) for change in plan.changes]
-    if plan.problem or plan.regroup or changes != [(kind, node)]:
+    if plan.problem or plan.changes_placement or changes != [(kind, node)]:
         raise LaunchFailed(plan.problem or "someone else has staged a change as well")
     if problems := space_problems(plan, cluster):
         raise LaunchFailed("; ".join(problems))

@@ -119,9 +119,10 @@ def _head(cluster: ClusterReport, quorums: Quorums, up: int, versions: set[str])
     ring = cluster.ring
     agreed = "agreed" if epoch_agreed(cluster) else "NOT AGREED"
     version = f"  version {show(min(versions))}" if len(versions) == 1 else ""
+    groups = "  in groups" if ring.keeps_groups else ""
     return (
         f"Cluster {show(ring.cluster)}  {up} of {len(ring.members)} nodes up  epoch {ring.epoch} "
-        f"{agreed}  n={ring.n}{version}",
+        f"{agreed}  n={ring.n}{groups}{version}",
         f"Quorums of {ring.q} partitions: {quorums.counts}",
         *(f"Racks: {text}" for text in [racks_text(rack_losses(actual_ring(cluster)))] if text),
         *(

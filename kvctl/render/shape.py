@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import asdict
 
+from kvctl.facts.growth import groups_advice
 from kvctl.facts.health import size, span
 from kvctl.facts.racks import racks_json, racks_text
 from kvctl.facts.shape import (
@@ -28,6 +29,20 @@ from kvctl.output import Object, Table, View, show
 from kvnode.protocol.requests import Change, ChangeKind, ClusterReport, Plan
 from kvnode.protocol.ring import Ring
 
+RING_COLUMNS = (
+    "NODE",
+    "MEMBER",
+    "HOST",
+    "RACK",
+    "WEIGHT",
+    "REPLICAS",
+    "FIRST",
+    "AFTER",
+    "TAKES",
+    "GIVES",
+    "ADDRESS",
+)
+REGROUP_WORDS = {None: "regroup", True: "regroup --keep", False: "regroup --no-keep"}
 WORDS = {
     ChangeKind.JOIN: "join",
     ChangeKind.LEAVE: "leave",
@@ -62,21 +77,31 @@ def change_text(change: Change) -> str:
 def staged_text(plan: Plan) -> str:
     """All that is staged, as it was typed."""
     texts = [show(change_text(change)) for change in plan.changes]
-    return ", ".join([*texts, "regroup"] if plan.regroup else texts)
+    return ", ".join(texts + _regroupings(regroup=plan.regroup, keep=plan.keep_groups))
 
 
-def _staged_json(changes: Sequence[Change], *, regroup: bool) -> list[Object]:
+def _regroupings(*, regroup: bool, keep: bool | None) -> list[str]:
+    """The forms of `regroup` that are staged. `--keep` includes the plain one."""
+    words = [] if keep is None else [REGROUP_WORDS[keep]]
+    return [*words, "regroup"] if regroup and not keep else words
+
+
+def _staged_json(changes: Sequence[Change], *, regroup: bool, keep: bool | None) -> list[Object]:
     objects = [change_json(change) for change in changes]
-    if regroup:
-        objects.append({"change": "regroup", "node": None, "new": None})
-    return objects
+    words = _regroupings(regroup=regroup, keep=keep)
+    return objects + [{"change": word, "node": None, "new": None} for word in words]
 
 
 def staged_view(
-    command: str, epoch: int, changes: Sequence[Change], *, regroup: bool = False
+    command: str,
+    epoch: int,
+    changes: Sequence[Change],
+    *,
+    regroup: bool = False,
+    keep: bool | None = None,
 ) -> View:
     """The view of all staged changes."""
-    objects = _staged_json(changes, regroup=regroup)
+    objects = _staged_json(changes, regroup=regroup, keep=keep)
     rows = tuple(
         (show(o["change"]), show(o["node"] or "-"), show(o["new"] or "-")) for o in objects
     )
@@ -93,7 +118,7 @@ def plan_view(plan: Plan, found: Cost, way: Progress) -> View:
     data: Object = {
         "plan": plan.id,
         "epoch": plan.epoch,
-        "changes": _staged_json(plan.changes, regroup=plan.regroup),
+        "changes": _staged_json(plan.changes, regroup=plan.regroup, keep=plan.keep_groups),
         "moves": [_transfer_json(transfer) for transfer in found.transfers],
         "replicas_moved": found.replicas_moved,
         "optimum": plan.optimum,
@@ -111,6 +136,9 @@ def plan_view(plan: Plan, found: Cost, way: Progress) -> View:
         "progress": progress_json(way) if way.partitions else None,
         "replica_sets_before": asdict(found.sets[0]) if found.sets else None,
         "replica_sets": asdict(found.sets[1]) if found.sets else None,
+        "placement": plan.ring.placement,
+        "fewest_moves": plan.fewest_moves,
+        "advice": list(groups_advice(plan)),
     }
     nodes = sorted(found.before.keys() | found.after.keys())
     takes, gives = (
@@ -144,7 +172,12 @@ def plan_head(plan: Plan, found: Cost) -> tuple[str, ...]:
     volume = "an unknown amount" if found.bytes is None else f"about {size(found.bytes)}"
     time = "" if found.time_s is None else f", in about {span(max(1, round(found.time_s)) * 1000)}"
     more = found.replicas_moved > plan.optimum and not plan.regroup
-    least_moves = f" (the best plan would move {plan.optimum})" if more else ""
+    best = (
+        "a plan without groups"
+        if plan.ring.keeps_groups and not plan.fewest_moves
+        else "the best plan"
+    )
+    least_moves = f" ({best} would move {plan.optimum})" if more else ""
     cost = f"{found.replicas_moved} replicas move{least_moves}, {volume}{time}"
     after, before = found.quorums_after.counts, found.quorums_before.counts
     now = f" (now {before})" if before != after else ", as now"
@@ -173,6 +206,7 @@ def regroup_lines(plan: Plan, found: Cost) -> tuple[str, ...]:
 
 def _below(plan: Plan, found: Cost, way: Progress) -> tuple[str, ...]:
     lines = [f"[WARN] {show(warning)}" for warning in found.warnings]
+    lines += groups_advice(plan)
     if plan.problem:
         lines.append(f"It cannot be committed: {show(plan.problem)}")
     if way.partitions:
@@ -229,24 +263,12 @@ def ring_view(cluster: ClusterReport) -> View:
         "branch": f"{ring.branch:016x}" if ring.branch else None,
         "n": ring.n,
         "q": ring.q,
+        "placement": ring.placement,
         "members": members,
         "moves": [_transfer_json(transfer) for transfer in moving],
         "removed": [m.id for m in ring.removed],
         "progress": progress_json(way) if way.partitions else None,
     }
-    columns = (
-        "NODE",
-        "MEMBER",
-        "HOST",
-        "RACK",
-        "WEIGHT",
-        "REPLICAS",
-        "FIRST",
-        "AFTER",
-        "TAKES",
-        "GIVES",
-        "ADDRESS",
-    )
     rows = tuple(
         (
             show(m["id"]),
@@ -264,12 +286,14 @@ def ring_view(cluster: ClusterReport) -> View:
         for m in members
     )
     head = f"Ring of {show(ring.cluster)}, epoch {ring.epoch}: {ring.q} partitions, n={ring.n}"
-    right = frozenset(columns[4:10])
+    right = frozenset(RING_COLUMNS[4:10])
     below = (progress_text(way),) if way.partitions else ()
     return View(
         "ring.show",
         data,
-        Table(columns=columns, rows=rows, right=right, wide_from=10, above=(head,), below=below),
+        Table(
+            columns=RING_COLUMNS, rows=rows, right=right, wide_from=10, above=(head,), below=below
+        ),
         members,
     )
 

@@ -35,6 +35,7 @@ from kvctl.testing.emptying import (
 from kvnode import config
 from kvnode.protocol import faults
 from kvnode.protocol.requests import Hello, Welcome
+from kvnode.protocol.ring import PLACEMENTS, SPREAD
 from kvnode.protocol.types import NodeId
 
 Nodes: TypeAlias = str | Iterable[str]
@@ -44,15 +45,19 @@ COPIES, NODES_MAX = 3, 32
 
 @contextmanager
 def cluster(
-    nodes: int = 3, *, settings: Mapping[str, object] | None = None
+    nodes: int = 3, *, settings: Mapping[str, object] | None = None, placement: str = SPREAD
 ) -> Iterator[TemporaryCluster]:
     """Start nodes `n1`, `n2`, ... on free ports, and end them after the `with` block.
 
-    `settings` are those of docs/configuration.md. Raises `Invalid`, or another `KvError` if a node does not start.
+    `settings` and `placement` are those of docs/configuration.md.
+    Raises `Invalid`, or another `KvError` if a node does not start.
     """
     if type(nodes) is not int or not 1 <= nodes <= NODES_MAX:
         raise Invalid(f"nodes must be a number from 1 to {NODES_MAX}, not {nodes!r}")
+    if placement not in PLACEMENTS:
+        raise Invalid(f"placement must be {' or '.join(PLACEMENTS)}, not {placement!r}")
     text, began = _as_toml({"allow_flush": True, **(settings or {})}), time.monotonic()
+    text += f'placement = "{placement}"\n'
     with (
         temporary_cluster(nodes, min(nodes, COPIES), text, for_tests=True) as (started, _),
         closing(TemporaryCluster(started, time.monotonic() - began)) as running,

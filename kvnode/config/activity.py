@@ -36,3 +36,5 @@ ROW_WORK_US, PAGE_WORK_US, BYTES_PER_WORK_US = 20, 100, 200
 """The same for a scanned row, a page of a large collection, and the size of a reply."""
 METERED_WORK_US = 20_000
 """A request with an evaluation of so much work is always metered."""
+UNTAGGED_WINDOW_MS = 150_000
+"""Transactions without a hash tag count as recent for at least this time, and at most twice that."""

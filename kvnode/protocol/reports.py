@@ -17,6 +17,11 @@ from kvnode.protocol.faults import Fault
 from kvnode.protocol.types import NodeId
 from kvnode.protocol.wire import Digest, Text
 
+RECENT_REQUESTS = "recent_requests"
+RECENT_UNTAGGED, RECENT_PIPELINED = "recent_untagged_commands", "recent_untagged_pipelined"
+"""Counters of the last minutes: all requests, and the commands of transactions and of pipelines that
+have committed in one round without a hash tag."""
+
 
 class PeerView(Struct, frozen=True, array_like=True, gc=False):
     """What one node thinks of another."""

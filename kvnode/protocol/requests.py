@@ -368,9 +368,14 @@ class Plan(Struct, frozen=True, array_like=True, gc=False):
     """Whether the plan moves the minimum, although the placement is `groups`."""
 
     @property
+    def changes_placement(self) -> bool:
+        """Whether `cluster regroup` is staged, in any form."""
+        return self.regroup or self.keep_groups is not None
+
+    @property
     def staged(self) -> int:
         """How many changes are staged, a regrouping included."""
-        return len(self.changes) + (self.regroup or self.keep_groups is not None)
+        return len(self.changes) + self.changes_placement
 
 
 class StageChange(Wire, frozen=True, tag=16):

@@ -182,7 +182,7 @@ EXAMPLES = {
     """,
     "cluster regroup": """
         kvctl cluster regroup
-        kvctl cluster regroup --dry-run
+        kvctl cluster regroup --keep --dry-run
     """,
     "cluster clear": """
         kvctl cluster clear

@@ -126,19 +126,34 @@ def force_remove(ctl: Ctl, node: Id, yes: Yes = False, dry_run: DryRun = False) 
 
 
 @command(app, Changes(result="the regrouping is staged; screen 0 shows the plan"))
-def regroup(ctl: Ctl, dry_run: DryRun = False) -> None:
+def regroup(
+    ctl: Ctl,
+    dry_run: DryRun = False,
+    keep: Annotated[
+        bool | None,
+        typer.Option(
+            "--keep/--no-keep",
+            show_default=False,
+            help="Keep the groups through joins and leaves, or only withdraw that choice.",
+        ),
+    ] = None,
+) -> None:
     """Stage a placement with few replica sets, so that more nodes serve more requests.
 
     The plan shows how much data moves, and what two lost nodes would cost afterwards.
     """
-    if agreed(ctl, "cluster.regroup", "stage: regroup", [], yes=False, dry_run=dry_run):
-        _show_staged(ctl, "cluster.regroup", ctl.client().admin.stage_regroup())
+    from kvctl.render.shape import REGROUP_WORDS
+
+    what = f"stage: {REGROUP_WORDS[keep]}"
+    if agreed(ctl, "cluster.regroup", what, [], yes=False, dry_run=dry_run):
+        _show_staged(ctl, "cluster.regroup", ctl.client().admin.stage_regroup(keep=keep))
 
 
 def _show_staged(ctl: Ctl, schema: str, staged: StagedNow) -> None:
     from kvctl.render.shape import staged_view
 
-    ctl.show(staged_view(schema, staged.epoch, staged.changes, regroup=staged.regroup))
+    regroups, keep = staged.regroup, staged.keep_groups
+    ctl.show(staged_view(schema, staged.epoch, staged.changes, regroup=regroups, keep=keep))
     ctl.note("next: kvctl cluster plan")
 
 

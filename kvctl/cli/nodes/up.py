@@ -66,6 +66,14 @@ def up(
         int | None,
         typer.Option("-q", help=f"Partitions, a power of two, 16..16384 (default: {Q})."),
     ] = None,
+    placement: Annotated[
+        str | None,
+        typer.Option(
+            "--placement",
+            metavar="PLACEMENT",
+            help="spread (default: joins move the least data) or groups (more throughput).",
+        ),
+    ] = None,
     base_port: Annotated[
         int | None,
         typer.Option(metavar="PORT", min=1, max=65535, help=f"Port of n1 (default: {BASE_PORT})."),
@@ -183,6 +191,7 @@ def up(
         "nodes": nodes,
         "n": n,
         "q": q,
+        "placement": placement,
         "base_port": base_port,
         "durability": durability,
         "engine": engine,
@@ -202,6 +211,7 @@ def up(
             cluster.spec = with_doors(with_flags(cluster.spec, asked), doors, fronts=fronts)
             if settings:
                 cluster.spec = replace(cluster.spec, config=config_path(settings))
+        _check_placement(cluster, placement)
         differs = contradictions(cluster, asked)
         if differs:
             # What these say is in the data of the nodes, too, and cannot change.
@@ -379,7 +389,7 @@ def new_spec(name: str, asked: dict[str, int | str | None]) -> ClusterSpec:
     """The description of a new cluster, from the flags. Raises `Usage`."""
     from kvctl.local.cluster import ClusterSpec, NodeSpec
     from kvnode.protocol.names import name_problem
-    from kvnode.protocol.ring import Q_MAX, Q_MIN
+    from kvnode.protocol.ring import PLACEMENTS, Q_MAX, Q_MIN
 
     def number(what: str, default: int) -> int:
         value = asked[what]
@@ -398,6 +408,9 @@ def new_spec(name: str, asked: dict[str, int | str | None]) -> ClusterSpec:
         raise Usage(f"-q must be a power of two, {Q_MIN}..{Q_MAX}, not {q}")
     if durability not in DURABILITIES:
         raise Usage(f"--durability must be one of {', '.join(DURABILITIES)}, not {durability!r}")
+    placement = str(asked.get("placement") or "")
+    if placement and placement not in PLACEMENTS:
+        raise Usage(f"--placement must be one of {', '.join(PLACEMENTS)}, not {placement!r}")
     engine = str(asked["engine"] or ENGINES[0])
     if engine not in ENGINES:
         raise Usage(f"--engine must be one of {', '.join(ENGINES)}, not {engine!r}")
@@ -411,12 +424,22 @@ def new_spec(name: str, asked: dict[str, int | str | None]) -> ClusterSpec:
         nodes=nodes,
         n=n,
         q=q,
+        placement=placement,
         engine=engine,
         durability=durability,
         config=config,
         allow_faults=allowed,
         fronts=True,
     )
+
+
+def _check_placement(cluster: Cluster, placement: str | None) -> None:
+    """Refuse another placement than the founders had: only a plan can change it."""
+    if placement not in (None, cluster.spec.placement or "spread"):
+        raise LaunchFailed(
+            f"cluster {cluster.name} exists, and was not founded with --placement {placement}",
+            "start it without that flag; kvctl cluster regroup --keep or --no-keep changes the placement",
+        )
 
 
 def contradictions(cluster: Cluster, asked: dict[str, int | str | None]) -> str:
@@ -429,6 +452,7 @@ def contradictions(cluster: Cluster, asked: dict[str, int | str | None]) -> str:
         "nodes": len(founders) if asked["nodes"] == len(founders) else len(spec.nodes),
         "n": spec.n,
         "q": spec.q,
+        "placement": spec.placement or "spread",
         "durability": spec.durability,
         "engine": spec.engine,
         "base_port": spec.base_port,

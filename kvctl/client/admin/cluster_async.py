@@ -14,7 +14,7 @@ from kvctl.client.errors import Conflict, KvError, Refused
 from kvctl.client.pool_async import AsyncPool
 from kvctl.client.pump import POLL_MS
 from kvctl.client.requests import Key, Times
-from kvctl.client.space import must_fit, require_space
+from kvctl.client.space import must_fit, needs_less_space, require_space, space_problems
 from kvnode import config
 from kvnode.protocol import requests as m
 from kvnode.protocol.authors import Author
@@ -115,23 +115,41 @@ class AsyncAdmin:
         name = NodeId(node)
         return await self.ask(m.StagedNow, lambda rid, _: m.StageChange(rid, kind, name, new))
 
-    async def stage_regroup(self) -> m.StagedNow:
-        """Stage a placement with few replica sets, and return all that is staged."""
+    async def stage_regroup(self, *, keep: bool | None = None) -> m.StagedNow:
+        """Stage a placement with few replica sets, and return all that is staged.
+
+        With `keep=True`, later joins and leaves keep the groups. `keep=False` only withdraws that.
+        """
         cluster = await self.status()  # an older node would not answer the request
         if any(report and report.protocol < m.REGROUP_PROTOCOL for report in cluster.reports):
             raise Refused(m.REGROUP_TOO_EARLY, "upgrade all nodes")
-        return await self.ask(m.StagedNow, lambda rid, _: m.StageRegroup(rid))
+        older = any(report and report.protocol < m.PLACEMENT_PROTOCOL for report in cluster.reports)
+        if keep is not None and older:
+            raise Refused(m.PLACEMENT_TOO_EARLY, "upgrade all nodes")
+        return await self.ask(m.StagedNow, lambda rid, _: m.StageRegroup(rid, keep))
 
     async def clear_staged(self) -> m.StagedNow:
         """Drop every staged change."""
         return await self.ask(m.StagedNow, lambda rid, _: m.ClearStaged(rid))
 
     async def plan(self, racks: m.Racks = ()) -> m.Plan:
-        """Ask what a commit of the staged changes would do, with new `racks` for some members."""
+        """Ask what a commit of the staged changes would do, with new `racks` for some members.
+
+        If the cluster keeps groups and its disks lack the room, this is the plan of the fewest moves.
+        """
         planned = await self.ask(m.Planned, lambda rid, _: m.AskPlan(rid, racks))
         if planned.plan.ring.with_racks(racks) != planned.plan.ring:
             raise Refused("nodes before 0.4.0 cannot change a rack", "upgrade all nodes")
-        return planned.plan
+        plan = planned.plan
+        if plan.ring.keeps_groups and plan.ring.moves and not (plan.regroup or plan.problem):
+            cluster = await self.status()
+            if space_problems(plan, cluster):
+                fewest = await self.ask(
+                    m.Planned, lambda rid, _: m.AskPlan(rid, racks, fewest_moves=True)
+                )
+                if needs_less_space(fewest.plan, plan, cluster):
+                    return fewest.plan
+        return plan
 
     async def commit(
         self, plan: m.Plan, timeout: float, racks: m.Racks = (), *, ignore_space: bool = False
@@ -146,7 +164,15 @@ class AsyncAdmin:
             require_space(plan, cluster, "ignore_space=True")
         try:
             committed = await self.ask(
-                m.Committed, lambda rid, ms: m.CommitPlan(rid, plan.id, ms, racks), timeout
+                m.Committed,
+                lambda rid, ms: m.CommitPlan(
+                    rid=rid,
+                    plan=plan.id,
+                    timeout_ms=ms,
+                    racks=racks,
+                    fewest_moves=plan.fewest_moves,
+                ),
+                timeout,
             )
         except Conflict:
             # The answer to a first attempt may have been lost, and the second one found its work

@@ -189,6 +189,7 @@ class Observer:
         report = self.totals(roots=roots)
         p50, p99 = local.latency.since(self._counted[0]).percentiles_ms((50, 99))
         counters = report.counters | {"leaves_used": local.store.tree.leaves_used()}
+        counters |= local.untagged.recent()
         return msgspec.structs.replace(
             report,
             p50_ms=p50,
@@ -324,6 +325,7 @@ class Observer:
             self._look_at = now + config.LATELY_MS
             self._counted = (self._counted[1], self._local.latency.copy())
             self._turns = (self._turns[1], self._local.turns.copy())
+            self._local.untagged.advance(now)
 
     def _admits(self, client: Address, rid: int) -> bool:
         """Count one more inquiry, or tell its client that there are too many."""

@@ -23,6 +23,7 @@ from kvnode.core.metering.activity import Activity
 from kvnode.core.metering.counts import RequestCounts
 from kvnode.core.metering.queues import QueueMeter
 from kvnode.core.metering.unsupported import UnsupportedCommands
+from kvnode.core.metering.untagged import UntaggedWork
 from kvnode.core.state.budget import Budget
 from kvnode.core.state.caches import Caches
 from kvnode.core.state.contention import Contention
@@ -101,6 +102,7 @@ class Local:
         "store",
         "turns",
         "unsupported",
+        "untagged",
         "waiting_since",
     )
 
@@ -158,6 +160,7 @@ class Local:
             self.event,
         )
         self.requests = RequestCounts()
+        self.untagged = UntaggedWork(self.requests)
         self.latency = Histogram()
         self.turns = Histogram()
         """How long turns took, as the shell has measured. Every request waits for one."""

@@ -14,6 +14,7 @@ See docs/internals/commit-queue.md.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from itertools import chain
 from typing import Protocol, TypeAlias, TypeGuard
 
 from msgspec.structs import replace
@@ -23,6 +24,7 @@ from kvnode.core.functions import GONE, Content, Reply
 from kvnode.core.functions.content import version_of
 from kvnode.core.functions.evaluation import VERBATIM_PROTOCOL, swapping
 from kvnode.core.functions.packing import pack_reply
+from kvnode.core.metering.untagged import spans_slots
 from kvnode.core.state.local import Local
 from kvnode.core.state.memory import OUT_OF_MEMORY
 from kvnode.core.state.ports import ListOutcome
@@ -44,6 +46,7 @@ from kvnode.core.transactions.plan import BatchPlan, Planner, content_in_record,
 from kvnode.core.transactions.receipts import is_used, receipt_with
 from kvnode.core.transactions.sizes import windows
 from kvnode.protocol.messages import Error, Failed, Put, Written
+from kvnode.protocol.redis.databases import TABLES_HEADER
 from kvnode.protocol.transactions import NEVER_COMMITTED, SWAP
 from kvnode.protocol.types import DEFAULT, STRONG, Intent, Millis
 
@@ -269,6 +272,7 @@ class BatchCommit:
                     return plan, intent
                 local.counters["transactions_committed"] += 1
                 local.counters["transactions_in_one_round"] += 1
+                self._meter_untagged(plan)
                 local.latency.record(int((local.now - self.began) * 1000))
                 return plan.replies, None
             slow = self._host.tasks.sleep(config.STAGED_WAIT_MS)
@@ -279,6 +283,14 @@ class BatchCommit:
                 return renewed, None
             plan = renewed
         return plan, None
+
+    def _meter_untagged(self, plan: BatchPlan) -> None:
+        """Count a batch that would have taken locks on more nodes. Items of tables take no hash tag."""
+        if self._local.routes.sole_peers is None:
+            return
+        if spans_slots(filter(TABLES_HEADER.__gt__, chain(plan.reads, plan.changes))):
+            for member in self.members:
+                self._local.untagged.committed(member.request)
 
     def _settle(self, intent: Intent, plan: BatchPlan) -> Coroutine[bool]:
         """Decide a transaction that was staged. False if it is aborted; else the batch is finished."""

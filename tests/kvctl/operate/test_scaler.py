@@ -180,9 +180,10 @@ def test_it_does_not_mix_its_change_with_somebody_elses() -> None:
     assert len(small.staged) == 1 and not small.log
 
 
-def test_it_waits_while_a_regrouping_is_staged() -> None:
+@pytest.mark.parametrize("staged", [{"regroup": True}, {"keep_groups": False}])
+def test_it_waits_while_a_regrouping_is_staged(staged: dict[str, bool]) -> None:
     small = Small()
-    small.plan = lambda: plan_of(small.ring, small.staged, regroup=True)
+    small.plan = lambda: plan_of(small.ring, small.staged, **staged)
     assert scaler(small).turn().decision.cause == "staged"
 
 
