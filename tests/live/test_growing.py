@@ -278,3 +278,11 @@ def test_the_autoscaler_grows_and_shrinks_real_nodes(grown: Kvctl) -> None:
     )
     assert len(members(grown)) == 3
     all_there(grown, KEYS)
+
+
+def test_up_founds_a_cluster_that_keeps_groups(kvctl: Kvctl) -> None:
+    """The flag reaches the ring, and a later `up` cannot change it."""
+    assert kvctl("up", "--placement", "group").code == 2
+    kvctl.up(2, "--placement", "groups")
+    assert kvctl("ring", "show", "-o", "json").json["placement"] == "groups"
+    assert "regroup --keep or --no-keep" in kvctl("up", "--placement", "spread").errors

@@ -186,3 +186,10 @@ def test_founders_must_agree_but_a_cluster_may_have_changed_its_placement():
     assert not differing_flags(mine, replace(ring, epoch=2), "n1")
     with pytest.raises(BadBootstrap, match="spread or groups, not 'group'"):
         founded(3, "group")
+
+
+def test_without_the_choice_plans_have_the_ids_of_older_releases():
+    """An id is a hash of the encoded ring, which members of all releases must agree on."""
+    ring, changes = founded(5, "spread"), [join(node(6))]
+    ids = [plan_of(ring, changes, regroup=regroup).id for regroup in (False, True)]
+    assert ids == ["ce892bef3ac6", "8d094806a71e"]
