@@ -130,9 +130,9 @@ def test_groups_are_neither_staged_nor_committed_beside_an_older_member():
     plan = ask(world, "n1", AskPlan).plan
     world.node("n1").local.protocol = PLACEMENT_PROTOCOL - 1
 
-    assert choose(world, "n1", keep=True).message == PLACEMENT_TOO_EARLY
     commit = partial(CommitPlan, plan=plan.id, timeout_ms=1_000)
-    assert ask(world, "n1", commit).message == PLACEMENT_TOO_EARLY
+    for reply in (choose(world, "n1", keep=True), ask(world, "n1", commit)):
+        assert isinstance(reply, Failed) and reply.message == PLACEMENT_TOO_EARLY
 
 
 def test_a_plan_of_the_fewest_moves_is_committed_only_as_such():
