@@ -142,14 +142,12 @@ class BatchReads:
 
     def _begin(self, batch: BatchRead) -> None:
         local, size = self._local, len(batch.keys)
-        plans = self._plans(batch) if self._holds(batch) else [FULL_READ]
-        all_owned = all(map(_owned, plans))
-        ahead = self._look_up(
-            batch, None if all_owned else list(compress(count(), map(_owned, plans)))
-        )
-        if ahead or (
-            local.now < self._everyone_until and batch.mode == STRONG and self._holds(batch)
-        ):
+        holds = self._holds(batch)
+        plans = self._plans(batch) if holds else [FULL_READ]
+        all_owned = plans[0].owned if len(plans) == 1 else all(map(_owned, plans))
+        own_places = None if all_owned else list(compress(count(), map(_owned, plans)))
+        ahead = self._look_up(batch, own_places)
+        if ahead or (local.now < self._everyone_until and batch.mode == STRONG and holds):
             wider = self._plans(batch, everyone=True)
             if wider.count(FULL_READ) == plans.count(FULL_READ):
                 plans, batch.everyone = wider, True
@@ -297,7 +295,7 @@ class BatchReads:
             self._leave_to_owner(batch, question, answer.differing)
         if batch.questions and not batch.by_key:
             return None
-        if not (batch.plain and batch.is_unanimous()):
+        if not (batch.plain and (batch.routes.sole_peers or batch.is_unanimous())):
             return self._count(batch)
         if batch.reserved:
             local.memory.steps.release(batch)

@@ -80,7 +80,7 @@ class ReadAnswers:
         own = OwnCopies([], [])
         if loaded:
             read = own_registers if request.mode == STRONG else own_records
-            own = read(local, keys[:loaded], shown=True)
+            own = read(local, keys[:loaded], shown=shown > 0)
         if loaded < len(keys):
             own.unfit.update(range(loaded, len(keys)))
             own.digests += [b""] * (len(keys) - loaded)

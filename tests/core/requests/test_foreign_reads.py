@@ -120,7 +120,7 @@ def test_an_unfit_copy_of_either_owner_is_not_shown(unfit, owner):
     hand = five.nodes[name]
     if unfit == "expired":
         five.store(five.key, five.owners(five.key), expires_at=WALL + 1)
-        hand.wall += 1
+        five.nodes[five.first].wall += 1
     elif unfit == "locked":
         five.store(five.key, five.owners(five.key), intent=Intent(1, 1, five.key))
     elif unfit == "eventual":
