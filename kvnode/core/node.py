@@ -482,7 +482,7 @@ class Node:
             for service in self.services:
                 service.on_turn(turn)
         if turn.writes or (turn.aside and turn.aside.registers):
-            self.membership.rest.keys_written = True
+            self.membership.rest.on_keys_written()
         self._stirred = bool(turn.sends or turn.acks) and not self.membership.rest.resting
         return turn
 

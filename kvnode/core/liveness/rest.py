@@ -24,12 +24,16 @@ class Rest:
 
     def __init__(self, local: Local) -> None:
         self._local = local
-        self.keys_written = False
-        """Whether any key was written since the last heartbeat. The node sets it."""
+        self._keys_written = False
+        """Whether any key was written since the last heartbeat."""
         self._counts: tuple[int, int] | None = None
         """The numbers of requests and events at the last heartbeat."""
         self._active_at: Millis = 0.0
         self.resting = False
+
+    def on_keys_written(self) -> None:
+        """A turn has written keys."""
+        self._keys_written = True
 
     def is_due(self, due: Millis) -> bool:
         """Whether to send now. At rest, a peer whose clock is slightly ahead takes this node along."""
@@ -48,9 +52,9 @@ class Rest:
         """`next_due` for a heartbeat. Here the rest begins and ends."""
         local, members = self._local, self._local.routes.members
         counts = local.requests.total, local.events.number
-        if self.keys_written or counts != self._counts or local.peers.suspected:
+        if self._keys_written or counts != self._counts or local.peers.suspected:
             self._active_at = local.now
-        self.keys_written = False
+        self._keys_written = False
         self._counts = counts
         was_resting = self.resting
         is_idle = local.now - self._active_at >= config.REST_AFTER_MS
