@@ -427,7 +427,11 @@ class BatchReads:
         if keys:
             self._count_answered(batch, keys)
         for read, outcome in outcomes:
-            read.done(outcome)
+            if batch.by_key and type(outcome) is list:
+                # This may be a tick, in which a failing command would stop the node.
+                self._outbox.soon(read.done, outcome)
+            else:
+                read.done(outcome)
 
     def _of_one_moment(self, batch: BatchRead, reads: list[ListRead]) -> list[ListRead]:
         """The lists that one peer has confirmed whole, while this node held the same registers."""

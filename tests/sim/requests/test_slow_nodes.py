@@ -31,10 +31,11 @@ def test_a_node_that_has_recovered_gets_its_share_back():
     assert gets_at_the_first_owner() == 10
 
 
-def test_nothing_is_forwarded_to_a_node_that_has_announced_its_stop():
+@pytest.mark.parametrize("owner", range(3))
+def test_nothing_is_forwarded_to_a_node_that_has_announced_its_stop(owner):
     world = started(nodes=5)
     via = world.stranger("k")
-    stopping = world.node(world.owners("k")[0])
+    stopping = world.node(world.owners("k")[owner])
     budget = stopping.local.budget
     stopping.terminate(lambda: None)
     world.run(100)
