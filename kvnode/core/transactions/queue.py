@@ -282,6 +282,8 @@ class CommitQueue:
             again = self._after_conflict(members, result)
             if len(members) > 1 and not again:
                 again = _to_repeat(commit, members, result)
+            if not again and isinstance(result, Failed) and result.message in CONTENDED:
+                again = _with_time_left(commit, members, self.local.now)
             self._set_waiting(again + self.waiting)
         for each in members:
             if each in again:
@@ -383,6 +385,13 @@ def _join(pending: Pending, batches: list[NextBatch], batch_of: dict[bytes, Next
         for key in each.keys:
             batch_of[key] = batch
     return True
+
+
+def _with_time_left(commit: BatchCommit, members: list[Pending], now: Millis) -> list[Pending]:
+    """Those of a batch that others have kept out for all its time, and that may still wait in the queue."""
+    if now - commit.began < commit.allowed_ms:
+        return []  # a refusal that takes no time would be repeated without end
+    return [each for each in members if each.deadline - now >= each.timeout]
 
 
 def _to_repeat(

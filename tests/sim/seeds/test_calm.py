@@ -22,6 +22,12 @@ def test_clients_that_rest_and_leave_meet_no_failure_and_nothing_stale(mode):
     assert wanted <= verdict.report.variations.keys()
 
 
+def test_a_script_that_five_busy_proposers_keep_from_its_key_is_queued_again():
+    wanted = Wanted(profile="calm", mode="strong", clients="mixed", seconds=4, rate=32)
+    verdict = run_one(114, wanted)
+    assert verdict.passed, verdict.explain()
+
+
 def test_a_seed_with_a_short_grace_reaps_tombstones_of_both_modes():
     wanted = Wanted(profile="calm", mode="strong", clients="mixed", seconds=4, rate=32)
     verdict = run_one(next(seed for seed in range(1, 99) if wanted.case(seed).reaps), wanted)
