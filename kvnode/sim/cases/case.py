@@ -168,7 +168,7 @@ class Case(Struct, frozen=True, kw_only=True):
     charges: bool = False
     """Whether turns take time (`world/costs.py`)."""
     script_ms: int = 0
-    """The processor time of each script."""
+    """The processor time of the crowd's scripts. Those of other clients may take less."""
     crowd: int = 0
     """How many further clients come at once (`mixed/crowd.py`)."""
     request_memory_bytes: int = Settings().request_memory_bytes

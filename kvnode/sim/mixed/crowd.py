@@ -32,6 +32,8 @@ LIST, COUNTERS = b"crowd:list", (b"crowd:a", b"crowd:b")
 COUNT = b"redis.call('INCR', KEYS[1]) return redis.call('INCR', KEYS[2])"
 VALUE_BYTES = 3_000
 BACKLOG_MS, WORKER_ROUNDS = 5_000, 2
+OTHER_SCRIPT_MS = 20
+"""The most that a script of another client takes. With the backlog, a hundred of them fit a command's wait."""
 
 
 class Crowd:
@@ -71,7 +73,8 @@ class Crowd:
     def _charge(self, source: bytes) -> Tenths:
         self._evaluations += source == COUNT
         self._world.happened["slow scripts"] += bool(self._case.script_ms)
-        return tenths(self._case.script_ms)
+        ms = self._case.script_ms
+        return tenths(ms if source == COUNT else min(ms, OTHER_SCRIPT_MS))
 
     def _value(self) -> bytes:
         return self._rng.randbytes(1) * VALUE_BYTES
