@@ -388,7 +388,10 @@ class BatchCommit:
             attempt.deadline = self._deadline
             attempt.writes.after = plan.after
             missing = attempt.missing(wanted)
-            for window in windows(self._local, missing, plan.reads, plan.changes):
+            parts = windows(self._local, missing, plan.reads, plan.changes)
+            if len(parts) > config.UNRELEASED_WINDOWS:
+                attempt.writes.announce(config.LARGE_INTENT_MS)
+            for window in parts:
                 if window is missing:
                     stop = yield from attempt.hold(missing, self.planner.overwritten)
                 else:

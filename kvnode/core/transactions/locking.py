@@ -73,6 +73,11 @@ class IntentWrites:
         self.timeout_ms = config.FRONT_TIMEOUT_MS
         """How long each may take. Those of a large transaction wait behind its other writes."""
 
+    def announce(self, ms: int) -> None:
+        """Have further intents say that the transaction may take this long."""
+        self.intent = replace(self.intent, until=ms)
+        self._packed = _pack(self.intent)
+
     def put(self, key: bytes, function: bytes, *args: bytes, ms: int = 0) -> Put:
         """One write. ms: how long it may take, if not as long as a command."""
         return Put(

@@ -282,7 +282,11 @@ class CommitQueue:
             again = self._after_conflict(members, result)
             if len(members) > 1 and not again:
                 again = _to_repeat(commit, members, result)
-            if not again and isinstance(result, Failed) and result.message in CONTENDED:
+            busy = isinstance(result, Failed) and result.error in (
+                Error.OVERLOADED,
+                Error.UNAVAILABLE,
+            )
+            if busy and not again and not self.local.peers.avoided:
                 again = _with_time_left(commit, members, self.local.now)
             self._set_waiting(again + self.waiting)
         for each in members:

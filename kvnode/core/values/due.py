@@ -56,11 +56,13 @@ def register_due(kept: bytes) -> DueTime | None:
 
 def lock_due(kept: bytes) -> WallMillis:
     """When the intent in a register is stale. Its transaction's time bounds that of its ballot, which
-    a wrong clock may have dated ahead.
+    a wrong clock may have dated ahead. A very large transaction announces that it takes longer.
     """
     locked_at = _wall_at(kept, ACCEPTED)
     if intent := decode_stored_record(kept[HEAD_BYTES:])[0].intent:
+        announced = intent.until - locked_at - config.BALLOTS_DEAD_MS
         locked_at = min(locked_at, time_to_wall(intent.began) + config.BALLOTS_DEAD_MS)
+        locked_at += min(max(announced, 0), config.LARGE_INTENT_MS)
     return _bounded(locked_at + config.BALLOTS_DEAD_MS)
 
 

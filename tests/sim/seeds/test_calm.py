@@ -22,9 +22,10 @@ def test_clients_that_rest_and_leave_meet_no_failure_and_nothing_stale(mode):
     assert wanted <= verdict.report.variations.keys()
 
 
-def test_a_script_that_five_busy_proposers_keep_from_its_key_is_queued_again():
+@pytest.mark.parametrize("seed", [114, pytest.param(176, marks=pytest.mark.slow)])
+def test_a_script_that_five_busy_proposers_keep_from_its_key_is_queued_again(seed):
     wanted = Wanted(profile="calm", mode="strong", clients="mixed", seconds=4, rate=32)
-    verdict = run_one(114, wanted)
+    verdict = run_one(seed, wanted)
     assert verdict.passed, verdict.explain()
 
 
