@@ -140,7 +140,8 @@ UNRELEASED_WINDOWS = 12
 would not outlast their release."""
 
 LARGE_INTENT_MS = 300_000
-"""For so long the sweep leaves the intents of such a transaction alone. To ask for each would crowd out its renewals."""
+"""For so long the sweep leaves the intents of such a transaction alone. To ask for each would crowd out
+its renewals."""
 
 QUEUE_MS_MAX = 10_000
 """How long a command of a protocol port may wait in the commit queue. Then it is refused."""
