@@ -202,6 +202,8 @@ class Transactions:
                 if self._local.now < deadline:
                     return self.tasks.start(again())
                 result = CHANGING
+            elif isinstance(result, Failed):
+                result = replace(result, maybe_applied=False)  # whatever its leader has done
             return self._send(client, ask, result)
 
         pending = self._pending(client, ask, ask.keys, answer)

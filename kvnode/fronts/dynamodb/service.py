@@ -122,14 +122,13 @@ class TableService:
             weight = self._weight_of(request)
         except ApiError as error:
             return self._answer(client, request.rid, error)
-        call = Invocation(request, local.now + config.TABLE_REQUEST_MS, local.cluster_wall, client)
         pool, holder = local.memory.items, (client, request.rid)
         if weight >= config.PAGE_WORK_BYTES:
             pool, weight = local.memory.transactions, 2 * weight  # as JSON, and as it is stored
         if pool.take(holder, weight):
-            return self._begin(client, call, pool, True)
+            return self._begin(client, request, pool, True)
         deadline = local.now + config.TABLE_REQUEST_MS / 2
-        return pool.wait(holder, weight, deadline, partial(self._begin, client, call, pool))
+        return pool.wait(holder, weight, deadline, partial(self._begin, client, request, pool))
 
     def _weight_of(self, request: TableRequest) -> int:
         """The memory that a request is reckoned to need. Raises `ApiError` if it cannot be served."""
@@ -141,11 +140,15 @@ class TableService:
             return least
         return max(least, len(body) + p.count_marks(body) * config.MARK_BYTES)
 
-    def _begin(self, client: ClientId, call: Invocation, pool: MemoryPool, granted: bool) -> None:
-        request = call.request
+    def _begin(
+        self, client: ClientId, request: TableRequest, pool: MemoryPool, granted: bool
+    ) -> None:
+        """A call has all its time from here, as if its wait for memory had been in the network."""
         if not granted:
             busy = ApiError(errors.THROTTLED, f"{self._local.me} has too many requests under way")
             return self._answer(client, request.rid, busy)
+        local = self._local
+        call = Invocation(request, local.now + config.TABLE_REQUEST_MS, local.cluster_wall, client)
         self._under_way[client, request.rid] = pool
         operation = OPERATIONS[request.operation]
         try:
