@@ -89,6 +89,8 @@ class Taken(Struct, gc=False):
     chosen."""
     waiting: str = ""
     """What it waits for, for people."""
+    refusal: str = ""
+    """Why its source has refused the last file. It is still shown while the file is asked for again."""
 
 
 class Taker:
@@ -332,7 +334,7 @@ class Taker:
             if problem != NO_ANSWER:
                 self._unheard.pop(fetch.source, None)
                 taken.due = now + config.TRANSFER_REFUSED_MS
-                taken.waiting = f"{fetch.source}: {problem}"
+                taken.waiting = taken.refusal = f"{fetch.source}: {problem}"
                 return
             self._unheard.setdefault(fetch.source, now - config.TRANSFER_STEP_MS)
         sources = self._sources(taken)
@@ -373,6 +375,7 @@ class Taker:
 
     def _copy(self, taken: Taken, source: NodeId, leaf: int) -> None:
         if taken.fetch is None or taken.fetch.source != source:
+            taken.refusal = ""
             taken.fetch = Fetch(
                 partition=taken.partition,
                 source=source,
@@ -418,6 +421,7 @@ class Taker:
 
     def _on_stored(self, taken: Taken, source: NodeId, request: AskFile, file: SpanFile) -> None:
         """A file is durable: a restart goes on after it."""
+        taken.refusal = ""
         self._measure(rows=file.rows, bytes=len(file.data))
         self._received += len(file.data)
         self._leaves_received += file.leaf - request.leaf
@@ -483,7 +487,12 @@ class Taker:
         # One that is overdue only waits for its turn: what held it up once may be long over.
         lately = self._local.now - config.TRANSFER_RETRY_MS
         tried = (t for t in self._taken.values() if not t.ready and t.due >= lately)
-        return next((t.waiting for t in tried if t.waiting), "")
+        asking = (
+            t.refusal
+            for t in self._taken.values()
+            if t.fetch and (t.fetch.active or t.fetch.problem)
+        )
+        return next((t.waiting for t in tried if t.waiting), "") or next(filter(None, asking), "")
 
     @property
     def timed(self) -> bool:

@@ -124,6 +124,7 @@ def test_a_damaged_row_and_a_new_disk_do_not_wait_for_each_other(mode, damaged):
     world.wipe("n3")
     damage(world, damaged, "k", mode, scrub=False)
     world.restart("n3")
+    get(world, "k", mode, damaged)  # the refill may come from the other owner, and not meet the row
     world.run(3 * DEAD_MS)
     assert get(world, "k", mode, "n3") == [b"v"] and finding(world).state == "OK"
 
