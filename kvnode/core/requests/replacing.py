@@ -42,19 +42,21 @@ def versions_beyond(held: Held, sent: bytes) -> bytes:
     return encode_record(tuple(more)) if more else b""
 
 
-def unreplaced(write: Version, seen: Record, clocks_apart: int) -> Past:
+def unreplaced(write: Version, seen: Record, clocks_apart: int, wall: int) -> Past:
     """The history that a second round must have; empty if the write needs none.
 
     seen: the versions that the coordinator and the owners who have voted hold. Those that are clearly
-    younger than the write stay as siblings.
+    younger than the write stay as siblings. A date that is still to come at `wall` is that of a wrong
+    clock, and shows nothing.
     """
     began_by = write.number + (clocks_apart + config.NAMED_WITHIN_MS << 16)
+    present = wall + clocks_apart + config.NAMED_WITHIN_MS << 16
     needed = False
     replaced = [write]
     for version in seen:
         is_attempt = (version.author, version.number) == (write.author, write.number)
         is_later = stands_over(version, write) or covers(version.past, write)
-        if is_attempt or not (is_later or version.time > began_by):
+        if is_attempt or not (is_later or began_by < version.time <= present):
             replaced.append(version)
             hidden = is_attempt or stands_over(write, version)
             # What a hidden version covers may be gone only at the one owner that has it.

@@ -499,8 +499,10 @@ class Writer:
         overlaps = ask.w == LOCAL or quorum.need >= majority(len(owners))
         if not (overlaps and is_first_round(ask) and version.author):
             return b""
-        past = unreplaced(version, quorum.beside, local.clocks_apart)
-        if not past or local.protocol < HEDGING_PROTOCOL:
+        past = unreplaced(version, quorum.beside, local.clocks_apart, local.cluster_wall)
+        # A forwarder that hedges has learnt before this node that all members know second rounds.
+        is_known = local.protocol >= HEDGING_PROTOCOL or (ask.forwarded and ask.hedge_at)
+        if not past or not is_known:
             return b""
         return encode_context(context_key(ask.key), past).encode()
 

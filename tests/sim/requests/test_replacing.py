@@ -320,3 +320,17 @@ def test_a_second_attempt_at_a_put_of_siblings_brings_none_back(world):
     send(world, "n1", named(world, b"merged", client="y"))
     send(world, "n3", put, retry=True, w=1)
     assert list(shown(world)) == [b"merged"]
+
+
+@pytest.mark.parametrize("value", [b"new", None])
+@pytest.mark.parametrize("protocol", [4, 7])
+def test_a_late_write_replaces_a_value_that_a_wrong_clock_has_dated_ahead(value, protocol):
+    world = started(nodes=5)
+    owners, via = world.owners(KEY), world.stranger(KEY)
+    world.node(owners[0]).local.clock.mint({}, above=world.wall_ms + 3_000 << 16)
+    assert send(world, owners[0], named(world, b"old")).written
+    for owner in owners:
+        world.node(owner).local.protocol = protocol
+    delay(world, via, *owners, ms=20)
+    assert send(world, via, Put(0, KEY, value, DEFAULT, EVENTUAL, 2_000)).written
+    assert shown(world) == ([value] if value else [])
