@@ -160,30 +160,30 @@ class Reception:
         for get in self.admission.arrived(sender, gets):
             self.on_get(sender, get)
 
-    def _read_in_full(self, sender: Address, ask: Get) -> None:
-        routes, mode = self._local.routes, ask.mode
-        partition = hash_slot(ask.key) >> routes.shift
+    def _read_in_full(self, sender: Address, get: Get) -> None:
+        routes, mode = self._local.routes, get.mode
+        partition = hash_slot(get.key) >> routes.shift
         peers = (routes.peers if mode == EVENTUAL else routes.asked)[partition]
         if peers is None:
-            return self._forwarder.on_request(sender, ask)
+            return self._forwarder.on_request(sender, get)
         if mode == STRONG:
-            return self._intake.on_request(sender, ask, partition)
-        if not ask.force and self._outbox.any_registers and self.keyspace.takes(sender, ask):
+            return self._intake.on_request(sender, get, partition)
+        if not get.force and self._outbox.any_registers and self.keyspace.takes(sender, get):
             return None
-        return self._reader.on_get(sender, ask, peers)
+        return self._reader.on_get(sender, get, peers)
 
     def _after_waiting(self, sender: Address, request: Get | Put) -> None:
         if isinstance(request, Put):
             return self.on_put(sender, request)
         return self._read_again(sender, request, anew=True)
 
-    def _read_again(self, sender: Address, ask: Get, *, anew: bool = False) -> None:
+    def _read_again(self, sender: Address, get: Get, *, anew: bool = False) -> None:
         """Go on with a get. If the key has gone to others meanwhile, who forwarded the get is told so."""
         routes = self._local.routes
-        partition = routes.partition(ask.key)
-        if ask.forwarded and isinstance(sender, str) and routes.peers[partition] is None:
-            return self._outbox.send(sender, Stale(ask.rid, routes.since[partition]))
-        return self.on_get(sender, ask) if anew else self._read_in_full(sender, ask)
+        partition = routes.partition(get.key)
+        if get.forwarded and isinstance(sender, str) and routes.peers[partition] is None:
+            return self._outbox.send(sender, Stale(get.rid, routes.since[partition]))
+        return self.on_get(sender, get) if anew else self._read_in_full(sender, get)
 
     def on_put(self, sender: Address, ask: Put, may_queue: bool = True) -> None:
         """A put of a client, or one that a member has forwarded."""

@@ -133,7 +133,7 @@ class Transactions:
                 keys
                 and self._local.functions.reads.issuperset(functions)
                 and timeout > config.HURRIED_MS
-                and (local.routes.sole_peers or self._may_be_calm(ask, keys, functions))
+                and (local.routes.sole_peers or self._suits_batch(ask, keys, functions))
             )
             return None if reads and self._read_list(keys, go_on) else go_on({})
         else:
@@ -186,10 +186,10 @@ class Transactions:
             and any(map(self.queue.is_crowded, keys))
         )
 
-    def _may_be_calm(self, ask: Transact, keys: list[bytes], functions: set[bytes]) -> bool:
+    def _suits_batch(self, request: Transact, keys: list[bytes], functions: set[bytes]) -> bool:
         """Whether a batched read is worth its trips. For crowded keys only a single one is."""
         is_busy = self._local.contention.keys or self.queue.awaited
-        crowded = is_busy and self._reads_in_queue(ask, keys, functions)
+        crowded = is_busy and self._reads_in_queue(request, keys, functions)
         return not crowded or self._local.routes.common_peers(keys) is not None
 
     def _read_under_locks(
