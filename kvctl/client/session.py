@@ -482,6 +482,10 @@ class Session:
         del self._earlier[failed.rid]
         if call.rival is None or call.rival.ask.rid != failed.rid:
             return
+        if call.state in AWAITING_WELCOME and failed.error in VERDICTS:
+            self._advance(call, AttemptEvent.REFUSED)  # the hedge has not left, and is needless now
+            self._latest_failed(address, call, failed)
+            return
         if not self.hedges.left_no_trace(address, failed):
             self._advance(call, AttemptEvent.RIVAL_UNKNOWN)
             return

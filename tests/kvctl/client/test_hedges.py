@@ -1,12 +1,15 @@
 """What a session sends while its first node is late, and what it makes of two answers."""
 
+from random import Random
+
 import pytest
 from msgspec.structs import replace
 
 from kvctl.client.errors import Conflict, Unavailable
 from kvnode import config
 from kvnode.protocol.messages import Condition, Error, Failed, Got, Hello, Written
-from kvnode.protocol.types import STRONG
+from kvnode.protocol.requests import can_be_fenced
+from kvnode.protocol.types import EVENTUAL, STRONG
 from tests.harness.kvctl.sessions import RING, get, owners, put, sent, session, start, welcome
 
 FIRST, SECOND, THIRD = owners(b"k")
@@ -187,3 +190,35 @@ def test_a_starting_cluster_is_asked_until_the_deadline(s):
             )
         s.tick(s.now + 0.02)
     assert s.now - began > 1 and isinstance(call.outcome, Unavailable)
+
+
+def beside_a_paused_owner(s, request, rng):
+    """The outcome of a request whose first owner is silent, while the others answer after random delays."""
+    s.time += 1
+    call, replies = start(s, request, 12), []
+    while call.outcome is None:
+        for address, messages in s.take().items():
+            if address != FIRST:
+                replies += [
+                    (s.now + rng.choice((0, 0.02, 0.15, 0.4)), address, each) for each in messages
+                ]
+        s.tick(s.now + 0.005)
+        for due in [each for each in replies if each[0] <= s.now]:
+            replies.remove(due)
+            _, address, message = due
+            greeting = [replace(welcome(rid=message.rid), hedges=True)]
+            s.receive(address, greeting if isinstance(message, Hello) else fenced_conflict(message))
+        s.hedge()
+    return call.outcome
+
+
+def fenced_conflict(put):
+    return [replace(conflict(put)[0], final=put.retry and can_be_fenced(put))]
+
+
+@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("mode", [EVENTUAL, STRONG])
+def test_a_conflict_is_certain_beside_a_paused_owner_and_slow_ones(s, mode, seed):
+    request = replace(put(s, mode), condition=Condition.ABSENT)
+    outcome = beside_a_paused_owner(s, request, Random(seed))
+    assert isinstance(outcome, Conflict)
