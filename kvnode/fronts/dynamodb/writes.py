@@ -130,7 +130,7 @@ class ItemWriter:
         self._core, self._local, self._catalog = core, core.local, catalog
         self._copies, self._throttle, self._sizes = copies, throttle, sizes
         self.shows_conflicts = False
-        """Whether a fault is in force under which a single write does not wait for a transaction."""
+        """Whether a fault is in force under which a write does not wait for a transaction."""
         self._in_transactions = Counter[bytes]()
         """The items of the transactions that have begun here under such a fault, and are under way."""
         self._page_reads: dict[bytes, Future] = {}
@@ -207,6 +207,8 @@ class ItemWriter:
         named = (request.client_request_token or "").encode() or request_id
         token = keys.token_key(named), b"=" + digest, request_id
         items = Counter(write.key for _, write in plans if self.shows_conflicts)
+        if not (call.is_repeated or self._in_transactions.keys().isdisjoint(items)):
+            raise as_cancellation(ApiError(CONFLICTING, ONGOING), len(plans))
         self._in_transactions += items
         try:
             yield from check_total(self._core, [w.key for _, w in plans], call.deadline)
