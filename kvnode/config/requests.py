@@ -59,6 +59,8 @@ READ_BATCH_MS, LARGE_READ_BATCH_MS = 200, 800
 """Keys whose owners have not answered a batched read after this time are read in full; and the time for a
 batch with a large value."""
 
+REGISTER_LOG_KEYS_MAX = 2_048
+"""The changes of registers that an owner remembers for the readers of lists."""
 GATHERING_SHARE = 0.25
 """For this share of the delay of a hedge, the keys of a batched read that have their votes wait for the others."""
 

@@ -34,6 +34,8 @@ in a moment."""
 FETCHING_PROTOCOL = 7
 """The member protocol from which a `ReadBatch` may have keys that its sender does not own."""
 READ_COLUMN = Meta(max_length=config.READ_BATCH_KEYS_MAX)
+LogPosition = tuple[Rid, Count]
+"""The id and the length of an owner's log of changed registers."""
 
 
 class ForeignKeys(Struct, frozen=True, array_like=True, gc=False):
@@ -77,6 +79,8 @@ class ReadBatch(Wire, frozen=True, tag=101):
     everyone: bool = False
     """Whether all owners must confirm. Then a register may have promised more than it has accepted."""
     fetch: ForeignKeys | None = None
+    since: LogPosition | None = None
+    """Asks which of the registers have changed after this `position` of an earlier answer."""
 
     @property
     def size(self) -> int:
@@ -106,6 +110,9 @@ class ReadBatchAnswer(Wire, frozen=True, tag=102):
     """Whether one of them differs only in that more may have been promised here."""
     fetched: ForeignCopies | None = None
     """None also if the receiver holds another ring. Then it has taken over no get."""
+    position: LogPosition | None = None
+    changed: Annotated[list[Count], READ_COLUMN] | None = None
+    """The places of the registers that have changed since the question's position. None if that is unknown."""
 
 
 class ReadReplica(Wire, frozen=True, tag=40):

@@ -24,6 +24,7 @@ from operator import attrgetter
 from kvnode import config
 from kvnode.config import HURRIED_MS
 from kvnode.core.requests.digests import (
+    ALL_KEYS,
     OwnCopies,
     accepted_in,
     counts_in,
@@ -47,11 +48,13 @@ from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import ListOutcome
+from kvnode.core.state.routes import Routes
 from kvnode.protocol.messages import Error, Failed, Get, Got, ReadBatch, ReadBatchAnswer
-from kvnode.protocol.replication import ForeignKeys
+from kvnode.protocol.replication import FETCHING_PROTOCOL, ForeignKeys, LogPosition
 from kvnode.protocol.types import DEFAULT, MAJORITY, STRONG, Address, Millis, NodeId
 
-_owned, _votes = attrgetter("owned"), attrgetter("votes")
+_owned = attrgetter("owned")
+_NO_POSITION = (0, 0)
 
 
 class BatchReads:
@@ -75,6 +78,8 @@ class BatchReads:
         self._everyone_until: Millis = 0
         """Until when all owners are asked for registers, because one has promised more than it has accepted."""
         self._hurried = local.settings.deadline_ms <= HURRIED_MS
+        self._positions: dict[NodeId, LogPosition] = {}
+        """How far each peer's log of changed registers had got at its last answer."""
         self._lists = 0
         self.load = 0
         """Invariant: the numbers of lists and of gets that wait here."""
@@ -138,7 +143,15 @@ class BatchReads:
                 read.start = len(keys)
                 keys += read.keys
                 read.end = len(keys)
+            if batch.lists and self._asks_for_changes(batch.routes):
+                batch.changed = set()
             self._begin(batch)
+
+    def _asks_for_changes(self, routes: Routes) -> bool:
+        """Not where one peer confirms each list whole, as on three nodes."""
+        if routes.sole_peers and routes.two_are_majority:
+            return False
+        return self._local.protocol >= FETCHING_PROTOCOL
 
     def _begin(self, batch: BatchRead) -> None:
         local, size = self._local, len(batch.keys)
@@ -178,15 +191,10 @@ class BatchReads:
         """Read the own copies at these places, or at all. Returns those that have promised a higher ballot."""
         local, keys, gets = self._local, batch.keys, batch.gets
         own_copies = own_registers if batch.mode == STRONG else own_records
-        if places is None:
-            own = own_copies(local, keys, shown=True)
-        else:
-            some = (
-                own_copies(local, [keys[p] for p in places], shown=True)
-                if places
-                else OwnCopies([], [])
-            )
-            own = some.spread(places, len(keys))
+        own_keys = keys if places is None else [keys[p] for p in places]
+        own = own_copies(local, own_keys, shown=ALL_KEYS) if own_keys else OwnCopies([], [])
+        if places is not None:
+            own = own.spread(places, len(keys))
         batch.digests, batch.records, batch.failed = own.digests, own.records, own.unfit
         if own.vacant:
             batch.vacant = vacant = [p for p in own.vacant if p >= len(gets) or gets[p][1].follow]
@@ -196,14 +204,15 @@ class BatchReads:
     def _ask_by_key(self, batch: BatchRead) -> None:
         """Ask for the keys of a batch that have different plans, and give up those that have none."""
         plans, failed = list(batch.plans), batch.failed
-        if failed or FULL_READ in plans:
+        batch.missing = [plan.votes for plan in plans]
+        if failed or not all(batch.missing):
             failed.update([place for place, plan in enumerate(plans) if plan is FULL_READ])
             for read in batch.lists:
                 if not failed.isdisjoint(span := range(read.start, read.end)):
                     failed.update(span)
             for place in failed:
                 plans[place] = FULL_READ
-        batch.missing = list(map(_votes, plans))
+                batch.missing[place] = 0
         columns: dict[Column, list[int]] = defaultdict(list)
         for place, plan in enumerate(plans):
             for column in plan.asked:
@@ -268,7 +277,13 @@ class BatchReads:
     ) -> None:
         rid, epoch = self._rids.next(), batch.routes.epoch
         self._asked[rid], batch.questions[rid] = batch, question
-        message = ReadBatch(rid, epoch, batch.mode, keys, digests, vacant, batch.everyone, fetch)
+        since = None
+        # A hedge's position could be later than the beginning of its batch.
+        if batch.changed is not None and not batch.hedged:
+            since = self._positions.get(question.peer, _NO_POSITION)
+        message = ReadBatch(
+            rid, epoch, batch.mode, keys, digests, vacant, batch.everyone, fetch, since
+        )
         self._outbox.send(question.peer, message)
 
     # ---- answers ---------------------------------------------------------------------------
@@ -290,6 +305,10 @@ class BatchReads:
         ):
             peers.read_delay.note(sender, local.now - batch.started, local.now)
         batch.uncounted.append((question, answer))
+        if batch.changed is not None:
+            batch.changed.update(question.changed_places(answer))
+            if answer.position is not None:
+                self._positions[sender] = answer.position
         if answer.differing:
             batch.plain = False
             self._leave_to_owner(batch, question, answer.differing)
@@ -434,11 +453,21 @@ class BatchReads:
                 read.done(outcome)
 
     def _of_one_moment(self, batch: BatchRead, reads: list[ListRead]) -> list[ListRead]:
+        """The lists for which this reading is enough."""
+        changed = batch.changed
+        if changed is None:
+            return self._confirmed_whole(batch, reads)
+        if not changed:
+            return reads
+        unchanged = [read for read in reads if changed.isdisjoint(range(read.start, read.end))]
+        return unchanged + self._confirmed_whole(batch, reads)
+
+    def _confirmed_whole(self, batch: BatchRead, reads: list[ListRead]) -> list[ListRead]:
         """The lists that one peer has confirmed whole, while this node held the same registers."""
         if not batch.routes.two_are_majority:
             return []
         if not (batch.plain and batch.routes.sole_peers):
-            owned = [read for read in reads if None not in batch.digests[read.start : read.end]]
+            owned = [read for read in reads if all(map(_owned, batch.plans[read.start : read.end]))]
             reads = [
                 r for r in owned if any(question.confirms(r) for question, _ in batch.uncounted)
             ]

@@ -34,6 +34,7 @@ from kvnode.protocol.types import QUORUM, STRONG
 accepted_in = itemgetter(ACCEPTED)
 _kind_in = itemgetter(0)
 _record_in = itemgetter(slice(HEAD_BYTES, None))
+ALL_KEYS = slice(None)
 _ABSENT = bytes([PLAIN | DELETED])
 """Stands for a register that is not there: a kind, with no ballot and no record."""
 _LOCKED = bytes(kind & LOCKED for kind in range(256))
@@ -48,7 +49,7 @@ class OwnCopies(Struct, gc=False):
 
     digests: list[bytes]
     records: list[bytes]
-    """What a get is answered with. Empty unless the copies may be `shown`."""
+    """What a get is answered with, for those keys that are `shown`."""
     unfit: set[int] = set()
     """Copies that need a full read."""
     ahead: set[int] = set()
@@ -79,7 +80,7 @@ def counts_in(local: Local, mode: int) -> bool:
     return not unsure and not standing.refusal
 
 
-def own_records(local: Local, keys: list[bytes], *, shown: bool) -> OwnCopies:
+def own_records(local: Local, keys: list[bytes], *, shown: slice | None) -> OwnCopies:
     """The records of these keys. One that is strong here needs the full read."""
     outbox = local.outbox
     unsynced = outbox.unsynced
@@ -99,11 +100,16 @@ def own_records(local: Local, keys: list[bytes], *, shown: bool) -> OwnCopies:
         digests.append(ABSENT if held is None else held.digest)
         if shown:
             copies.records.append(as_read(held, wall))
+    if shown and shown is not ALL_KEYS:
+        copies.records = copies.records[shown]
     return copies
 
 
-def own_registers(local: Local, keys: list[bytes], *, shown: bool) -> OwnCopies:
-    """The registers of these keys. The digest of one is the ballot under which it has accepted."""
+def own_registers(local: Local, keys: list[bytes], *, shown: slice | None) -> OwnCopies:
+    """The registers of these keys. The digest of one is the ballot under which it has accepted.
+
+    shown: the keys whose records are wanted. None if another node applies expiry to all of them.
+    """
     found = local.outbox.registers_of(keys)
     unsettled = local.outbox.changes_registers(keys)
     if local.promises.ballots:
@@ -115,7 +121,7 @@ def own_registers(local: Local, keys: list[bytes], *, shown: bool) -> OwnCopies:
         damaged = None in found
     copies = OwnCopies(list(map(accepted_in, kept)), [])
     if shown:
-        copies.records = list(map(_record_in, kept))
+        copies.records = list(map(_record_in, kept[shown]))
     if unsettled or damaged:
         copies.unfit = {p for p, key in enumerate(keys) if key in unsettled or found[p] is None}
     kinds = bytes(map(_kind_in, kept))

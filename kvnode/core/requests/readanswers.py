@@ -7,6 +7,8 @@ of an answer fit the room that its question gives. Never: waits, or writes. Inpu
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import compress, count
+from operator import attrgetter
 
 from msgspec.structs import replace
 
@@ -22,8 +24,10 @@ from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Get, ReadBatch, ReadBatchAnswer
 from kvnode.protocol.redis.databases import TABLES_HEADER
-from kvnode.protocol.replication import ForeignCopies, ForeignKeys
+from kvnode.protocol.replication import ForeignCopies, ForeignKeys, LogPosition
 from kvnode.protocol.types import STRONG, NodeId
+
+_key_of = attrgetter("key")
 
 
 class ReadAnswers:
@@ -33,6 +37,7 @@ class ReadAnswers:
         """`take_over` begins gets as if a peer had forwarded them."""
         self._local = local
         self._take_over = take_over
+        self._new_id = local.questions.asker().next
 
     def rows_for_nodes(self) -> tuple[Handled, ...]:
         """The messages of members, and their handlers."""
@@ -49,7 +54,7 @@ class ReadAnswers:
             return self._answer_fetch(sender, request, fetch)
         if not keys or not counts_in(local, request.mode):
             return local.outbox.send(sender, ReadBatchAnswer(request.rid, list(range(len(keys)))))
-        own = (own_registers if request.mode == STRONG else own_records)(local, keys, shown=False)
+        own = (own_registers if request.mode == STRONG else own_records)(local, keys, shown=None)
         return local.outbox.send(sender, self._compare(request, keys, own))
 
     def _compare(
@@ -68,26 +73,41 @@ class ReadAnswers:
             )
         ahead = not request.everyone and not own.ahead <= differing
         places = sorted(differing | own.ahead if ahead else differing)
-        return ReadBatchAnswer(request.rid, places, ahead, fetched)
+        # The rows of a file pass the log by.
+        if request.since is None or self._local.intake.active:
+            return ReadBatchAnswer(request.rid, places, ahead, fetched)
+        changed = self._changed_since(request.since, keys)
+        position = self._local.outbox.register_log.position(self._new_id)
+        return ReadBatchAnswer(request.rid, places, ahead, fetched, position, changed)
+
+    def _changed_since(self, position: LogPosition, keys: list[bytes]) -> list[int] | None:
+        """The places of the keys whose registers were not yet as they are now. None if that is unknown."""
+        outbox = self._local.outbox
+        logged = outbox.register_log.since(position)
+        if logged is None:
+            return None
+        changed = {*logged, *outbox.deferred}
+        return list(compress(count(), map(changed.__contains__, keys))) if changed else []
 
     def _answer_fetch(self, sender: NodeId, request: ReadBatch, fetch: ForeignKeys) -> None:
         local, start = self._local, len(request.keys)
-        foreign = [get.key for get in fetch.gets] + fetch.keys + fetch.compared
+        foreign = [*map(_key_of, fetch.gets), *fetch.keys, *fetch.compared]
         keys, shown = request.keys + foreign, len(foreign) - len(fetch.compared)
         if shown and foreign[0] < TABLES_HEADER:  # a key of a table may be that of a job
             local.budget.forwarded += shown
         loaded = start + loadable(local, foreign) if counts_in(local, request.mode) else 0
-        own = OwnCopies([], [])
         if loaded:
             read = own_registers if request.mode == STRONG else own_records
-            own = read(local, keys[:loaded], shown=shown > 0)
+            own = read(local, keys[:loaded], shown=slice(start, start + shown) if shown else None)
+        else:
+            own = OwnCopies([], [])
+        records = own.records
         if loaded < len(keys):
             own.unfit.update(range(loaded, len(keys)))
             own.digests += [b""] * (len(keys) - loaded)
-            own.records += [b""] * (len(keys) - loaded)
+            records += [b""] * (shown - len(records))
         if own.vacant:
             own.unfit.update(with_versions(local, keys, [p for p in own.vacant if p >= start]))
-        records = own.records[start : start + shown]
         if own.unfit or sum(map(len, records)) > fetch.room:
             _keep_what_fits(records, start, own.unfit, fetch.room)
         fetched = ForeignCopies(own.digests[start:], records)

@@ -56,6 +56,12 @@ class Question(Struct, gc=False):
             return not foreign
         return len(fetched.digests) == foreign and len(fetched.records) == self.shown
 
+    def changed_places(self, answer: ReadBatchAnswer) -> Sequence[int]:
+        """The places of the keys for which an answer does not rule out a recent change."""
+        if answer.changed is None:
+            return self.places
+        return [self.places[index] for index in answer.changed if index < len(self.places)]
+
     def confirms(self, read: ListRead) -> bool:
         """Whether all keys of a list are among those to confirm."""
         first = bisect_left(self.places, read.start, 0, self.confirmed)
@@ -97,21 +103,26 @@ class BatchRead(Struct, gc=False, eq=False):
     plain: bool = True
     """Whether no key is decided, and no peer has named one as differing."""
     hedged: bool = False
+    changed: set[int] | None = None
+    """The places of the keys that may have changed since the batch began. None if no owner is asked."""
     reserved: int = 0
     """The bytes that it holds of the pool `steps`."""
 
     def is_unanimous(self) -> bool:
         """Whether the `uncounted` answers agree on all foreign keys. If so, their records are in place."""
-        digests: set[tuple[int, bytes]] = set()
-        records: dict[int, bytes] = {}
+        digests, records = self.digests, self.records
+        compared_places: list[int] = []
+        compared: list[bytes] = []
         for question, answer in self.uncounted:
-            if answer.fetched is not None:
+            if (fetched := answer.fetched) is not None:
                 foreign = question.places[question.confirmed :]
-                digests.update(zip(foreign, answer.fetched.digests, strict=True))
-                records.update(zip(foreign, answer.fetched.records, strict=False))
-        if records:
-            self.records = list(map(records.get, range(len(self.records)), self.records))
-        return len(digests) == len(records)
+                for index, record in enumerate(fetched.records):
+                    place = foreign[index]
+                    records[place] = record
+                    digests[place] = fetched.digests[index]
+                compared_places += foreign[question.shown :]
+                compared += fetched.digests[question.shown :]
+        return [digests[place] for place in compared_places] == compared
 
     def count(self, question: Question, answer: ReadBatchAnswer) -> list[int]:
         """Count a peer's votes. Returns the places of the keys that they decide."""

@@ -130,6 +130,7 @@ class FileIntake:
         else:
             # The rows show between two turns, and so before the tick that hears of them.
             self._outbox.any_registers = True
+            self._outbox.register_log.end()
             self._job = self._store.take_in(files, direct=direct, share=self._share())
 
     def _merge_some(self) -> None:

@@ -39,6 +39,7 @@ from typing import Any, TypeVar
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.core.state.registerlog import RegisterLog
 from kvnode.core.state.unsynced import UnsyncedVotes
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.rowpages import RowPage, overlaid
@@ -97,6 +98,7 @@ class Outbox:
         """What was committed since the reaper last looked, which it does at each tick."""
         self.new_registers: dict[bytes, bytes] = {}
         """The same for the reaper of registers, which takes out the oldest keys."""
+        self.register_log = RegisterLog()
         self.any_registers = _any(store)
         """False means that no register was ever kept here. A quick test before a lookup."""
         self.highest_floor = b""
@@ -427,6 +429,8 @@ class Outbox:
             _, records, registers = self._committing.popleft()
             self.new_records |= records
             self.new_registers |= registers
+            if self.register_log.id:
+                self.register_log.add(registers)
         while self.unsynced_votes and self.unsynced_votes[0][0] <= number:
             self.unsynced_votes.popleft()
         while self._later and self._later[0][0] <= number:

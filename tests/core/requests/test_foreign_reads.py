@@ -6,11 +6,14 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.admission.stopping import Stopping
 from kvnode.core.functions.packing import unpack_reply
+from kvnode.core.state.intake import Delivery
+from kvnode.core.state.registerlog import RegisterLog
+from kvnode.core.values.consensus import Register, encode_register
 from kvnode.protocol import messages as m
 from kvnode.protocol.requests import STOPPING
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import EVENTUAL, QUORUM, STRONG, Ballot, Intent
-from tests.harness.core.hand import CLIENT, N1, WALL, get, one, ring_of, to, values
+from tests.harness.core.hand import CLIENT, N1, WALL, blob, get, one, ring_of, to, values
 from tests.harness.core.trio import EARLY, OLD, keep_register, newest
 
 RING = ring_of("n1 n2 n3 n4 n5", q=64)
@@ -45,6 +48,13 @@ class Five:
             else:
                 hand.keep(key, (version,))
 
+    def write(self, key, value):
+        """Have all owners commit a new value."""
+        for hand in map(self.nodes.get, self.owners(key)):
+            hand.local.outbox.keep_register(key, register_of(value))
+            hand.wait(0)
+            hand.commit()
+
     def get(self, *keys, **fields):
         request = replace(get(mode=self.mode), timeout_ms=2_000, **fields)
         return self.n1.hear(CLIENT, *[replace(request, key=key, rid=int(key)) for key in keys])
@@ -74,6 +84,10 @@ class Five:
                 for each in self.nodes[peer].say(sender, message)
             ]
         raise AssertionError("no reply")
+
+
+def register_of(value):
+    return encode_register(Register(LATER, LATER, blob(replace(OLD, time=LATER.time, value=value))))
 
 
 def shown(sent):
@@ -193,11 +207,12 @@ def test_beside_older_members_a_foreign_get_is_forwarded():
     assert (values(got.record), hops) == ([five.key], 4)
 
 
-def test_a_list_is_read_once_only_if_one_peer_confirms_all_of_it():
+def test_a_first_list_is_read_once_only_if_one_peer_confirms_all_of_it():
     five = Five()
     own = [key for key in KEYS if key not in five.foreign]
     alike = [key for key in own if "n2" in five.owners(key)]
     for keys, expected in ((alike, 2), (own, 4), (KEYS, 4), ([five.key], 2)):
+        five = Five()
         (reply,), hops = five.finish(five.mget(keys))
         assert (unpack_reply(reply.reply), hops) == (tuple(keys), expected)
 
@@ -205,7 +220,7 @@ def test_a_list_is_read_once_only_if_one_peer_confirms_all_of_it():
 def test_a_list_that_changes_between_its_readings_is_read_once_more():
     five = Five()
     second_reading = five.trip(five.mget(KEYS))
-    five.store(five.key, five.owners(five.key), LATER, value=b"new")
+    five.write(five.key, b"new")
     (reply,), hops = five.finish(second_reading)
     assert unpack_reply(reply.reply) == tuple(b"new" if key == five.key else key for key in KEYS)
     assert hops == 4
@@ -217,3 +232,49 @@ def test_readings_further_apart_than_the_life_of_a_ballot_are_not_compared():
     five.trip(others)
     five.n1.now += config.BALLOT_LIFE_MS + 1
     assert m.Written not in map(type, to(CLIENT, five.trip([(peer, last)])))
+
+
+@pytest.fixture
+def warm():
+    """Nodes of which n1 has read a list."""
+    five = Five()
+    five.finish(five.mget(KEYS))
+    return five
+
+
+def test_only_a_list_with_a_key_that_has_just_changed_is_read_twice(warm):
+    others = [key for key in KEYS if key != warm.key]
+    lists = [tuple(KeyStep(key, b"GET") for key in keys) for keys in (KEYS, others)]
+    sent = warm.n1.hear(CLIENT, *[m.Transact(rid, steps, 2_000) for rid, steps in enumerate(lists)])
+    warm.write(warm.key, b"new")
+    sent = warm.trip(sent)
+    assert unpack_reply(one(CLIENT, sent, m.Written).reply) == tuple(others)
+    assert b"new" in unpack_reply(one(CLIENT, warm.trip(sent), m.Written).reply)
+    assert warm.finish(warm.mget(KEYS))[1] == 2
+
+
+@pytest.mark.parametrize("event", ["full", "restart", "deferred", "storing", "stored"])
+def test_a_list_is_read_twice_if_the_log_of_an_owner_may_lack_a_change(warm, event):
+    owner = warm.nodes[warm.first]
+    outbox = owner.local.outbox
+    if event == "full":
+        outbox.register_log.add([b"other"] * (config.REGISTER_LOG_KEYS_MAX + 1))
+    elif event == "restart":
+        outbox.register_log = RegisterLog()
+        outbox.register_log.position(lambda: 7)
+    elif event == "deferred":
+        outbox.defer_registers({warm.key: outbox.register(warm.key)})
+    else:
+        file = Delivery(data=b"rows", slots=(), merge=bool, wanted=lambda: True, then=bool)
+        owner.local.intake.add(file)
+        while event == "stored" and owner.local.intake.active:
+            owner.wait(config.TICK_MS)
+            owner.commit()
+    assert not to(CLIENT, warm.trip(warm.mget(KEYS)))
+
+
+def test_a_hedge_does_not_vouch_for_the_beginning_of_its_batch(warm):
+    warm.trip(warm.mget(KEYS), [warm.first])
+    hedges = warm.n1.wait(config.TICK_MS) + warm.n1.wait(config.HEDGE_MS)
+    assert {message.since for _, message in hedges} == {None}
+    assert {type(message) for _, message in warm.trip(hedges)} == {m.ReadBatch}
