@@ -45,6 +45,7 @@ from kvnode.core.transactions.pending import HANDED_BACK, Pending
 from kvnode.core.transactions.plan import BatchPlan, Planner, content_in_record, has_head
 from kvnode.core.transactions.receipts import is_used, receipt_with
 from kvnode.core.transactions.sizes import windows
+from kvnode.core.transactions.snapshots import Snapshots
 from kvnode.protocol.messages import Error, Failed, Put, Written
 from kvnode.protocol.redis.databases import TABLES_HEADER
 from kvnode.protocol.transactions import NEVER_COMMITTED, SWAP
@@ -174,6 +175,13 @@ class BatchCommit:
         # A guess at a foreign key is often wrong, and only locks tell the right value.
         in_one_trip = routes.two_are_majority and (routes.sole_peers or routes.common_peers(keys))
         records = (yield read) if in_one_trip and self._host.read_list(keys, read.resolve) else None
+        if (
+            not isinstance(records, list)
+            and self.planner.batch.input_bytes > self._local.memory.small
+        ):
+            # A lock and its release would each write these large values.
+            snapshots = Snapshots(self._local, self._host.tasks, self._deadline)
+            records = yield from snapshots.unchanged(keys)
         if not isinstance(records, list):
             return False
         return plan.holds_with(dict(zip(keys, map(content_in_record, records), strict=True)))

@@ -159,6 +159,14 @@ class Snapshots:
             earlier = reading
         return CHANGING
 
+    def unchanged(self, keys: list[bytes]) -> Coroutine[list[bytes] | None]:
+        """The records of registers, if two readings show the same. They all held those in between."""
+        first = yield from self._read(keys)
+        if isinstance(first, Failed) or self._eventual:
+            return None
+        second = yield from self._read(keys)
+        return [first[key] for key in keys] if second == first else None
+
     def in_order(self, ask: Transact) -> Coroutine[Reply | Failed]:
         """The replies of reads that need only follow each other. Those up to the first changed key
         count between two readings, that one in the second, and the rest is read again.
