@@ -40,4 +40,5 @@ class RegisterLog:
     def since(self, position: LogPosition) -> list[bytes] | None:
         """The keys after a position. None if that is not of this log."""
         log, length = position
-        return self._keys[length:] if log == self.id != 0 else None
+        is_known = log == self.id != 0 and length <= len(self._keys)
+        return self._keys[length:] if is_known else None

@@ -145,7 +145,10 @@ class BatchCommit:
             reads_only = result.replies and not (
                 result.changes or must_lock or self._needs_receipts(result)
             )
-            if not (reads_only and (yield from self._confirmed_by_reading(result))):
+            confirmed = reads_only and (yield from self._confirmed_by_reading(result))
+            if isinstance(confirmed, Failed):
+                return host.finish(self, confirmed)
+            if not confirmed:
                 self.locks = True
                 left = yield from self._in_one_round(result)
                 return None if left is None else (yield from self._with_locks(left))
@@ -167,7 +170,7 @@ class BatchCommit:
                 return True
         return False
 
-    def _confirmed_by_reading(self, plan: BatchPlan) -> Coroutine[bool]:
+    def _confirmed_by_reading(self, plan: BatchPlan) -> Coroutine[bool | Failed]:
         keys, read = list(plan.reads), Future()
         if not keys:
             return True
@@ -175,16 +178,23 @@ class BatchCommit:
         # A guess at a foreign key is often wrong, and only locks tell the right value.
         in_one_trip = routes.two_are_majority and (routes.sole_peers or routes.common_peers(keys))
         records = (yield read) if in_one_trip and self._host.read_list(keys, read.resolve) else None
-        if (
-            not isinstance(records, list)
-            and self.planner.batch.input_bytes > self._local.memory.small
-        ):
-            # A lock and its release would each write these large values.
-            snapshots = Snapshots(self._local, self._host.tasks, self._deadline)
-            records = yield from snapshots.unchanged(keys)
+        is_large = self.planner.batch.input_bytes > self._local.memory.small
+        if is_large and not isinstance(records, list):
+            records = yield from self._read_twice(keys)
+            if isinstance(records, Failed) and records.error != Error.INVALID:
+                return records
         if not isinstance(records, list):
             return False
         return plan.holds_with(dict(zip(keys, map(content_in_record, records), strict=True)))
+
+    def _read_twice(self, keys: list[bytes]) -> Coroutine[list[bytes] | Failed | None]:
+        """For large values, which a lock and its release would each write. The locks keep their time."""
+        batch, began = self.planner.batch, self._local.now
+        snapshots = Snapshots(self._local, self._host.tasks, self._deadline, batch.holder)
+        records = yield from snapshots.unchanged(keys)
+        batch.wanted_bytes = max(batch.wanted_bytes, snapshots.size)
+        self._locking_ms += self._local.now - began
+        return records
 
     def _with_swap(self, key: bytes) -> Coroutine[Progress]:
         """One round, if the guess is right. A swap that finds another value keeps its ballot and its

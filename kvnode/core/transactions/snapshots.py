@@ -7,7 +7,7 @@ apart than the life of a ballot: a key may have come, gone and been reaped in be
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Hashable, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -18,7 +18,7 @@ from kvnode.core.functions.registry import Functions
 from kvnode.core.functions.replies import Replies, over_budget
 from kvnode.core.functions.stored import content_of, newest_of
 from kvnode.core.state.local import Local
-from kvnode.core.state.memory import OUT_OF_MEMORY, RequestId
+from kvnode.core.state.memory import OUT_OF_MEMORY
 from kvnode.core.tasks.scheduler import Coroutine, Tasks
 from kvnode.core.transactions.evaluator import failure_of
 from kvnode.core.transactions.moment import moment_of
@@ -52,7 +52,7 @@ class Snapshots:
         local: Local,
         tasks: Tasks,
         deadline: Millis,
-        holder: RequestId | None = None,
+        holder: Hashable = None,
         known: Reading | None = None,
     ) -> None:
         """holder: for whom it takes memory, if its caller does not have that.
@@ -91,7 +91,7 @@ class Snapshots:
             is_large = self._holder is not None and self.size > memory.small
             if is_large and not memory.transactions.take(self._holder, self.size):
                 return OUT_OF_MEMORY
-            if step < len(keys):
+            if step < len(keys) or self.size > memory.small:
                 self._deadline += local.now - began
                 if self.size > (limit := local.settings.max_transaction_bytes):
                     return failure_of(over_budget(limit))
@@ -159,13 +159,15 @@ class Snapshots:
             earlier = reading
         return CHANGING
 
-    def unchanged(self, keys: list[bytes]) -> Coroutine[list[bytes] | None]:
+    def unchanged(self, keys: list[bytes]) -> Coroutine[list[bytes] | Failed | None]:
         """The records of registers, if two readings show the same. They all held those in between."""
         first = yield from self._read(keys)
-        if isinstance(first, Failed) or self._eventual:
-            return None
+        if isinstance(first, Failed):
+            return first
         second = yield from self._read(keys)
-        return [first[key] for key in keys] if second == first else None
+        if isinstance(second, Failed):
+            return second
+        return [first[key] for key in keys] if second == first and not self._eventual else None
 
     def in_order(self, ask: Transact) -> Coroutine[Reply | Failed]:
         """The replies of reads that need only follow each other. Those up to the first changed key

@@ -108,3 +108,19 @@ def test_of_a_client_that_has_left_only_the_writes_are_carried_out():
     memory.unread = 0
     world.run_until(lambda: read and write)
     assert read[0].text.startswith("TRYAGAIN") and write == [8_001]
+
+
+READ_ALL = f"""EVAL "return redis.call('mget', unpack(KEYS))" 12 {KEYS}"""
+
+
+def test_a_script_that_only_reads_large_values_of_other_nodes_locks_none():
+    world, _ = filled(5)
+    assert ask(world, "n1", READ_ALL) == [VALUE] * 12
+    assert not world.node("n1").local.counters["scripts_locked"]
+
+
+def test_such_a_script_does_not_answer_from_its_guesses():
+    world, _ = filled(5)
+    ask(world, "n1", READ_ALL)
+    ask(world, "n2", *[f"APPEND {key} y" for key in KEYS.split()])
+    assert ask(world, "n1", READ_ALL) == [VALUE + b"y"] * 12
