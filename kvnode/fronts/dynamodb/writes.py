@@ -7,7 +7,7 @@ repeated until its receipt tells, or else reported as unknown. Never: calls such
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from hashlib import blake2s
 from itertools import compress
 from typing import Any
@@ -132,7 +132,7 @@ class ItemWriter:
         self.shows_conflicts = False
         """Whether a fault is in force under which a write does not wait for a transaction."""
         self._in_transactions = Counter[bytes]()
-        """The items of the transactions that have begun here under such a fault, and are under way."""
+        """The items and tokens of the open transactions that have begun here under such a fault."""
         self._page_reads: dict[bytes, Future] = {}
         """Pages of receipts that are being read. After a node's death many retries want the same."""
 
@@ -206,9 +206,11 @@ class ItemWriter:
         digest = blake2s(msgspec.json.encode(request.transact_items, order="sorted")).digest()
         named = (request.client_request_token or "").encode() or request_id
         token = keys.token_key(named), b"=" + digest, request_id
-        items = Counter(write.key for _, write in plans if self.shows_conflicts)
-        if not (call.is_repeated or self._in_transactions.keys().isdisjoint(items)):
-            raise as_cancellation(ApiError(CONFLICTING, ONGOING), len(plans))
+        items = Counter[bytes]()
+        if self.shows_conflicts:
+            items.update([token[0], *(write.key for _, write in plans)])
+            if (yield from self._meets_another(call, token[0], items)):
+                raise as_cancellation(ApiError(CONFLICTING, ONGOING), len(plans))
         self._in_transactions += items
         try:
             yield from check_total(self._core, [w.key for _, w in plans], call.deadline)
@@ -226,6 +228,15 @@ class ItemWriter:
         if any(result.status is not WriteStatus.DONE for result in results):
             raise cancelled(list(map(_reason, results)))
         return self._report(request, list(zip(plans, results, strict=True)), several=True)
+
+    def _meets_another(
+        self, call: Invocation, token: bytes, items: Iterable[bytes]
+    ) -> Coroutine[bool]:
+        """Whether a transaction overlaps one that is under way here, and repeats no earlier one."""
+        under_way = self._in_transactions.keys()
+        if call.request.retry or token in under_way or under_way.isdisjoint(items):
+            return False
+        return (yield from self._core.get(token, call.deadline)).value is None
 
     def _plan_all(self, parts: list[p.TransactWriteItem]) -> Coroutine[list[PlannedWrite]]:
         """Check the writes of a transaction. Raises `ApiError`."""
