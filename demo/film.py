@@ -126,7 +126,10 @@ def trees(film: Film) -> None:
     """Writes are lost without a hint, and Merkle trees find them."""
     stage, client = film.stage, film.client
     film.reaches(conditions.converged)
+    # An exchange during the writes would also send keys that are merely under way.
+    hints.pause_repair(client, paused=True)
     loss = merkle.lose_writes(stage, merkle.NODE)
+    hints.pause_repair(client, paused=False)
     lost = len(loss["lost"])
     film.shot(
         f"{merkle.NODE} loses {lost} writes, and there is no hint. Only Merkle repair can tell.", 5

@@ -92,9 +92,8 @@ def tell(stage: Stage) -> None:
     stage.wait("all nodes up", stage.all_up)
 
 
-def pause_repair(client: Client, *, paused: bool) -> None:
+def pause_repair(client: Client, *, paused: bool, timeout: float = 10.0) -> None:
     """Pause or resume Merkle repair on the nodes that run."""
-    timeout = 0.5 if paused else 10.0  # before the restart one node is dead
     client.admin.ask_each(lambda rid, _: PauseRepair(rid, paused), None, timeout)
 
 
@@ -108,7 +107,7 @@ def restart_without_repair(stage: Stage, client: Client, name: str) -> None:
             if not isinstance(replies[name], KvError):
                 return
 
-    pause_repair(client, paused=True)
+    pause_repair(client, paused=True, timeout=0.5)  # one node is dead
     with ThreadPoolExecutor(1) as pool:
         pool.submit(keep_pausing)
         try:

@@ -118,6 +118,10 @@ def test_one_writer_is_warned_and_two_make_siblings(
         assert 'R=1  "second"' in shown and 'R=1  "third"' in shown
         nodefaults.heal(client, "", ANSWER_S)
         until(lambda: drained(client, 5), "hints are delivered")
+        until(
+            lambda: all_up(client, 5) and not any(r.avoided for r in reports(client).values()),
+            "all nodes use each other again",
+        )
     assert ctl("get", key, "-r", "all", "--siblings").text.split() in (
         ["second", "third"],
         ["third", "second"],

@@ -142,17 +142,6 @@ def test_a_throttled_transaction_is_cancelled(c, db):
         assert "ThrottlingError" in raised.value.response["Message"]
 
 
-def test_transactions_on_one_item_conflict_under_a_short_delay(c, db):
-    c.delay("n1", 0.1)
-    with ThreadPoolExecutor(8) as pool:
-        calls = [
-            pool.submit(db.transact_write_items, TransactItems=[{"Put": ITEM}]) for _ in range(8)
-        ]
-    errors = [call.exception().response for call in calls if call.exception()]
-    assert {error["CancellationReasons"][0]["Code"] for error in errors} == {"TransactionConflict"}
-    assert len(errors) < len(calls)
-
-
 def test_a_single_write_meets_a_conflict_only_under_a_fault(c, db):
     def conflicts():
         with ThreadPoolExecutor(32) as pool:

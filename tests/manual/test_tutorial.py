@@ -39,6 +39,8 @@ SHOWN = {
     "kvctl wait hints-drained": "hints-drained +yes",
     "kvctl fault wipe n2 --yes": "n2 +wipe",
     "kvctl fault restart n2": "n2 ",
+    "kvctl repair pause": "paused",
+    "kvctl repair resume": "n5",
     "kvctl fault lose-writes n2": "n2 missed 3 of 1,000",
     "kvctl events --kind repair": r": 3 of \d\d? keys compared differed",
     "kvctl wait converged": "converged +yes",

@@ -28,10 +28,19 @@ class Difference(NamedTuple):
     today: str
     """Patterns for the names of the steps, and for their results on this checkout."""
     why: str
+    always: bool = True
+    """False if those releases behave otherwise only on a slow machine."""
 
 
 AS_WITH_ALL_UP = "the result of the same step while all nodes are up"
 INTENDED = (
+    Difference(
+        ("0.6.0",),
+        "one_paused: lock: .*",
+        "Conflict, applied: no",
+        "a failed condition is certain beside a paused node and slow ones",
+        always=False,
+    ),
     Difference(
         ("0.4.0", "0.5.0"),
         "one_paused: lock: .*",
@@ -91,7 +100,8 @@ def surprises(old: dict[str, str], new: dict[str, str], intended: list[Differenc
             found.append(f"{step}: was {old[step]}, is {result}")
         if result != old[step]:
             shown.add(difference)
-    return found + [f"no step shows that {each.why}" for each in intended if each not in shown]
+    unshown = [each for each in intended if each.always and each not in shown]
+    return found + [f"no step shows that {each.why}" for each in unshown]
 
 
 def test_programs_see_what_they_saw_on_the_last_release(tmp_path: Path) -> None:

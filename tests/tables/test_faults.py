@@ -147,6 +147,23 @@ def test_a_token_stands_for_one_transaction():
     assert (other.error, table.get(pk="a")["n"]) == ("IdempotentParameterMismatchException", 1)
 
 
+@pytest.mark.parametrize(
+    ("token", "error"),
+    [("new", "TransactionCanceledException"), ("under way", ""), ("committed", "")],
+)
+def test_under_a_delay_an_overlapping_transaction_conflicts_unless_it_repeats_one(token, error):
+    table, items = SimTable(), [{"Update": ADD}]
+    table.ok("TransactWriteItems", TransactItems=items, ClientRequestToken="committed")
+    table.world.node("n1").tables._handlers.writer.shows_conflicts = True
+    calls = [
+        table.begin("TransactWriteItems", TransactItems=items, ClientRequestToken=each)
+        for each in ("under way", token)
+    ]
+    table.wait()
+    assert sorted(call.error for call in calls) == ["", error]
+    assert table.get(pk="a")["n"] == 2
+
+
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_fifty_clients_on_one_indexed_item_all_succeed_at_their_first_attempt(nodes):
     table, numbers = SimTable("pk:S", index("byN", "n:N"), nodes=nodes), []
