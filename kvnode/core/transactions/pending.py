@@ -60,7 +60,9 @@ class Pending(Struct, eq=False):
 
         The time of evaluations is added to a deadline, but not to that of a forwarded transaction.
         """
-        needed_ms = min(config.COMMIT_MS_MIN, self.timeout / 8)
+        needed_ms = self.timeout / 8
+        if needed_ms > config.COMMIT_MS_MIN:  # by hand: `min` costs more than the rest
+            needed_ms = config.COMMIT_MS_MIN
         if self.receipt is not None and self.has_scripts:
             needed_ms += max(config.BATCH_WORK_MS, self.work_ms)
         return self.deadline - needed_ms

@@ -6,6 +6,7 @@ it only decides how many scripts share a batch.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 from zlib import crc32
 
@@ -25,11 +26,18 @@ class ScriptCosts:
         """A batch was evaluated, and its transactions took these times."""
         if len(self._ms) >= config.SCRIPTS_KEPT:
             self._ms.clear()
-        runs: dict[int, list[int]] = {}
+        if len(work_us) == 1:
+            self._update(_scripts_of(requests[0][1]), work_us[0] / 1000)
+            return
+        runs: dict[int, list[int]] = defaultdict(list)
         for (_, request), micros in zip(requests, work_us, strict=False):
-            runs.setdefault(_scripts_of(request), []).append(micros)
+            runs[_scripts_of(request)].append(micros)
         for scripts, times in runs.items():
-            self._ms[scripts] = max(sum(times) / len(times) / 1000, self._ms.get(scripts, 0) / 2)
+            self._update(scripts, sum(times) / len(times) / 1000)
+
+    def _update(self, scripts: int, measured_ms: Millis) -> None:
+        lowest_ms = self._ms.get(scripts, 0) / 2
+        self._ms[scripts] = measured_ms if measured_ms > lowest_ms else lowest_ms
 
     def expected_ms(self, request: Transact) -> Millis:
         """The processor time that a transaction with scripts will probably take."""
