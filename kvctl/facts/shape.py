@@ -262,6 +262,11 @@ def _warnings(plan: Plan, cluster: ClusterReport) -> Iterator[str]:
                 f"what only it has. If it is lost for good: cluster replace {change.node} NEW, or "
                 f"cluster force-remove {change.node} when it owns nothing any more"
             )
+        elif change.node in down and change.kind == ChangeKind.REPLACE and cluster.ring.n < 3:
+            yield (
+                f"{change.node} is down, and with -n {cluster.ring.n} its partitions have no majority: "
+                f"the replacement waits until {change.node} runs again, on an empty directory if its disk is lost"
+            )
         elif change.node in down and change.kind == ChangeKind.REPLACE:
             yield (f"{change.node} is down: writes that only this node has (w=1) are lost")
     quiet = [node for node in down if node not in goes]

@@ -77,6 +77,8 @@ def test_what_a_plan_needs_and_does_not_find_is_a_warning() -> None:
     instead = plan_of(FIVE, [Change(ChangeKind.REPLACE, N3, SIX)])
     (told,) = cost(instead, five(n3=None)).warnings
     assert told == "n3 is down: writes that only this node has (w=1) are lost"
+    (warning,) = cost(instead, five(msgspec.structs.replace(FIVE, n=2), n3=None)).warnings
+    assert "the replacement waits until n3 runs again" in warning
 
 
 def test_the_share_that_moves_is_said_with_whom_it_moves_between() -> None:
