@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
@@ -31,10 +32,10 @@ PATIENCE_S = 30
 
 
 class Fleet(Cluster):
-    """Three nodes, and an operator who follows the manual."""
+    """Some nodes, and an operator who follows the manual."""
 
-    def __init__(self, home: Path, kvctl: Kvctl) -> None:
-        super().__init__(home, 3, "-q", "16")
+    def __init__(self, home: Path, kvctl: Kvctl, nodes: int = 3) -> None:
+        super().__init__(home, nodes, "-q", "16")
         self._kvctl = kvctl
         self.redis_ports = {}
 
@@ -206,6 +207,43 @@ def test_the_last_release_is_upgraded_under_queue_workers(tmp_path, kvctl):
             assert sorted(map(int, waiting + done)) == list(range(1, int(client.get("id")) + 1))
             assert set(client.keys("job:*")) == {b"job:" + each for each in waiting}
     assert sorted(taken) == sorted([each, 1] for each in done), errors
+
+
+def test_five_nodes_of_the_last_release_are_upgraded_under_reads_of_many_keys(tmp_path, kvctl):
+    """Each node has a client, which reads keys of all owners just after it has written one."""
+    old = released(tmp_path / "old", LAST_RELEASE)
+    if old is None:
+        pytest.skip("needs the history of the repository")
+    keys, numbers = [b"key:%d" % number for number in range(16)], itertools.count()
+
+    def job(client, _):
+        time.sleep(0.1)  # ten rounds a second leave the cores to the nodes
+        new = b"new:%d" % next(numbers)
+        client.set(new, new)
+        pipeline, wanted = client.pipeline(transaction=False), [*keys, new]
+        for key in wanted:
+            pipeline.get(key)
+        return client.mget(wanted) == pipeline.execute() == wanted and client.get(new) == new
+
+    def more():
+        goal = len(right) + 20
+        assert eventually(lambda: len(right) >= goal, START_S), errors
+
+    with closing(Fleet(tmp_path, kvctl, 5)) as fleet:
+        ports = fleet.redis_ports = dict(zip(fleet.names, free_ports(5), strict=True))
+        fleet.found(old)
+        with fleet.client(PATIENCE_S) as kv:
+            for key in keys:
+                kv.put(key, key, mode="strong")
+        with clients([*ports.values()], job) as (right, errors):
+            for name in fleet.names:
+                more()
+                fleet.install(name, TODAY)
+            reports = fleet.wait_for(MEMBER_PROTOCOL, *[TODAY] * 5)
+            more()
+        assert not total(reports, "dropped_messages") + total(reports, "dropped_malformed")
+    print(f"{len(right)} rounds of reads; errors: {set(map(str, errors))}")
+    assert all(right)
 
 
 @pytest.mark.slow
