@@ -15,7 +15,7 @@ from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
 from statistics import median
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
@@ -27,11 +27,13 @@ from bench.results import ROOT, ratios, spread
 from kvnode.core.placement.founding import found
 from kvnode.core.placement.plan import plan_of
 from kvnode.protocol.requests import Change, ChangeKind
-from kvnode.protocol.ring import GROUPED, SPREAD, Ring
+from kvnode.protocol.ring import Ring
 from kvnode.protocol.shares import settled
 from kvnode.shell.serve import tune_interpreter
 
 IN_FLIGHT, ROUNDS = 85, 5
+GROUPED = "groups"
+"""Not imported, because `--source` may name a release without this placement."""
 METHOD = f"""\
 **This is a model, not a measurement of nine machines.**
 Each cluster grew from three nodes by single joins, and has a core and {IN_FLIGHT} requests in flight
@@ -67,9 +69,9 @@ WORKLOADS = {
 }
 
 
-def grown(ring: Ring, placement: str = SPREAD) -> Ring:
+def grown(ring: Ring, **options: Any) -> Ring:
     """A ring with the owners that it has if all members but three join one by one."""
-    current = found(ring.cluster, ring.members[:3], ring.n, ring.q, placement=placement)
+    current = found(ring.cluster, ring.members[:3], ring.n, ring.q, **options)
     for member in ring.members[3:]:
         plan = plan_of(current, [Change(ChangeKind.JOIN, member.id, member)])
         assert not plan.problem, plan.problem
