@@ -100,7 +100,7 @@ def throttle(
         typer.Argument(metavar="RATE", show_default=False, help="Hints per second: 500 or 500/s."),
     ],
 ) -> None:
-    """Limit how many hints per second a node delivers."""
+    """Limit how many hints per second a node delivers to each other node."""
     from kvctl.operate.orders import obeyed_view
     from kvnode.protocol.requests import ThrottleHints
 
