@@ -231,6 +231,7 @@ class Node:
             self._local, self._requesting, self._registering, self._notifications.publisher
         )
         self.admission, self._batch_reads = self._reception.admission, self._reception.batch_reads
+        self.bundles = self._reception.transactions.bundles
         self.scripts = self._reception.transactions.scripts
         self._whole_values = self._reception.transactions.whole_values
 

@@ -37,6 +37,10 @@ class Bundles:
         self._waiting: dict[bytes, deque[Pending]] = {}
         """Key with a bundle under way -> the commands that have come since."""
 
+    def __contains__(self, key: object) -> bool:
+        """Whether commands on this key wait, or are under way."""
+        return key in self._waiting
+
     def add(self, command: Pending) -> None:
         """Queue a transaction of one step on one key."""
         (key,) = command.keys

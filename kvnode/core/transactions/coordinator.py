@@ -96,7 +96,7 @@ class Transactions:
         self._settling: set[bytes] = set()
         """Keys whose intents are being settled. Invariant: a task runs for each."""
         self.queue = CommitQueue(local, tasks, read_list, publisher, stage)
-        self._bundles = Bundles(local, self.queue.add)
+        self.bundles = Bundles(local, self.queue.add)
         self._reservations = Reservations(local, self.on_transact)
         self._finishing = self.queue.finishing
         self.scripts = Scripts(local, tasks)
@@ -234,7 +234,7 @@ class Transactions:
             )
 
         self._local.counters["commands_queued"] += 1
-        self._bundles.add(self._pending(client, ask, [put.key], answer))
+        self.bundles.add(self._pending(client, ask, [put.key], answer))
         return True
 
     def _joins_queue(self, key: bytes, functions: set[bytes]) -> bool:

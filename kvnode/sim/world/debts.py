@@ -7,8 +7,10 @@ that were lost on the way, or with a boot.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Container, Iterable
 from heapq import heappop, heappush
+from itertools import chain
 from typing import cast
 
 from kvnode import config
@@ -33,6 +35,8 @@ class Debts:
         self._due: list[tuple[Tenths, bytes, int]] = []
         self._commands: dict[tuple[Address, int], tuple[int, Put]] = {}
         """Those of them that may yet join the commit queue, each with the turn of its arrival."""
+        self._waiters: deque[list[MemoryWaiter]] = deque(maxlen=3)
+        """Who has waited for memory at the end of this turn, and of the two before."""
         self._turns = 0
         self._queued = 0
 
@@ -47,13 +51,15 @@ class Debts:
             if type(message) is Put and message.function:
                 self._commands[client, message.rid] = self._turns, message
 
-    def note_queued(self, total: int, contended: Container[bytes]) -> None:
+    def note_queued(
+        self, total: int, contended: Container[bytes], queued: Container[bytes]
+    ) -> None:
         """So many commands have joined the commit queue since the boot: on arrival, or when they found their
-        key contended. They may wait there beyond their timeout (docs/limits.md "Sizes").
+        key contended or queued for. They may wait there beyond their timeout (docs/limits.md "Sizes").
         """
         if total > self._queued:
             for (client, rid), (arrived, put) in list(self._commands.items()):
-                if arrived == self._turns or put.key in contended:
+                if arrived == self._turns or put.key in contended or put.key in queued:
                     del self._commands[client, rid]
                     due = self._owed[client, rid][0] + tenths(config.QUEUE_MS_MAX)
                     self._owed[client, rid] = due, put
@@ -62,12 +68,16 @@ class Debts:
         self._turns += 1
 
     def note_waiting(self, waiters: Iterable[MemoryWaiter], now: Tenths) -> None:
-        """The timeout of a read, and of any command of a port, begins when it has got its memory."""
-        for waiter in waiters:
+        """The timeout of a read, and of any command of a port, begins when it has got its memory.
+
+        It leaves the queue in one turn and begins in the next, and the node may be paused before each.
+        """
+        self._waiters.append(list(waiters))
+        for waiter in chain.from_iterable(self._waiters):
             if isinstance(name := waiter.holder, RequestId) and name in self._owed:
                 request = self._owed[name][1]
                 if type(request) is Get or not has_deadline(name.sender):
-                    due = now + tenths(request.timeout_ms) + SLACK
+                    due = max(self._owed[name][0], now + tenths(request.timeout_ms) + SLACK)
                     self._owed[name] = due, request
                     heappush(self._due, (due, cast(bytes, name.sender), name.rid))
 

@@ -294,7 +294,7 @@ class SimNode:
             with self.cost.free():
                 node.check_invariants()
         self._debts.note_queued(
-            self.local.counters.get("commands_queued", 0), self.local.contention.keys
+            self.local.counters.get("commands_queued", 0), self.local.contention.keys, node.bundles
         )
         self._debts.note_waiting(self.local.memory.values.waiting, self._timeline.now)
         self._debts.pay(turn, self._timeline.now)

@@ -51,6 +51,20 @@ def test_a_subscriber_that_is_confirmed_late_starts_no_write_in_the_next_act() -
     assert verdict.passed, verdict.explain()
 
 
+def test_commands_that_queue_or_get_their_memory_after_a_pause_are_answered_in_time() -> None:
+    wanted = Wanted(
+        mode="strong",
+        clients="mixed",
+        profile="hostile",
+        seconds=4,
+        rate=32,
+        nodes=6,
+        placement="groups",
+    )
+    (verdict,) = run_all((589,), wanted, 1)
+    assert verdict.passed, verdict.explain()
+
+
 def test_a_join_that_meets_an_interrupted_restore_does_not_keep_it_from_ending() -> None:
     stored = tomllib.loads(Path(__file__).with_name("join_during_restore.toml").read_text())
     for op in stored["ops"]:
