@@ -280,7 +280,7 @@ def test_the_core_tells_a_running_intake_that_clients_have_come():
     job = EngineJob()
     store = SimpleNamespace(take_in=lambda *_, **__: job)
     budget = Budget(80)
-    intake = FileIntake(store, SimpleNamespace(any_registers=False), budget)
+    intake = FileIntake(store, Mock(any_registers=False), budget)
     intake.add(Delivery(data=b"rows", slots=(), merge=bool, wanted=lambda: True, then=bool))
     for budget.limited, share in ((False, 1), (True, 0.8), (False, 1)):
         intake.on_tick(0, snapshot_open=False)
