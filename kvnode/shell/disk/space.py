@@ -79,12 +79,16 @@ class DiskSpace:
         The second half is for the log alone: without it nothing could be deleted.
         """
         with self._lock:
-            self._refill_at = time.monotonic() + config.RESERVE_REFILL_S
+            self.postpone_refill()
             floor = 0 if for_log else self._reserve_max // 2
             if self._reserve <= floor:
                 return False
             self._shrink(max(floor, self._reserve - max(wanted, config.RESERVE_PIECE_BYTES)))
             return True
+
+    def postpone_refill(self) -> None:
+        """Leave the free bytes to a write that is about to need them."""
+        self._refill_at = time.monotonic() + config.RESERVE_REFILL_S
 
     def _shrink(self, size: int) -> None:
         with contextlib.suppress(OSError):  # somebody has removed it, which has freed it all

@@ -62,19 +62,28 @@ class RocksFlusher(FlushThread):
         self._boot = boot
         self._compacts_early = False
 
-    def _write(self, job: Flush) -> None:
-        # RocksDB does not get over a failed write, so a flush begins only when it will fit.
+    def _wait_for_room(self, job: Flush) -> bool:
+        """Wait until a flush fits, because RocksDB does not get over a failed write. False on a stop."""
         needed = job.memtable.bytes + config.RESERVE_PIECE_BYTES
+        if self._space.fullness:
+            self._space.postpone_refill()
         while (lacking := needed - self._space.free_bytes()) > 0:
             released = self._space.release(lacking, for_log=False)
             if self.stopping.wait(0 if released else config.FULL_RETRY_S):
-                return
+                return False
+        return True
+
+    def _write(self, job: Flush) -> None:
+        if not self._wait_for_room(job):
+            return
         # Only with room for it: RocksDB does not get over a failed compaction either.
         early = bool(self._space.fullness) and self._space.free > self._space.headroom
         if early != self._compacts_early:
             self._compacts_early = early
             self._database.compact_early(early)
         whole = self._copy(job)
+        if not self._wait_for_room(job):  # the log has grown meanwhile
+            return
         self._database.sync()
         if whole:
             self.finished.put(job)
