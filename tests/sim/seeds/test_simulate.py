@@ -59,7 +59,7 @@ def test_a_register_that_is_none_turns_a_strong_run_red(monkeypatch: pytest.Monk
     """A write that was outbid is proposed anew, whatever the register says of it."""
     a_write_is_made_again(monkeypatch)
     report = run(draw(1, "hostile", minutes=1, mode="strong", rate=200))
-    assert report.claims == {"linearizable"}
+    assert report.claims == {"linearizable", "invariants_hold"}  # `next_version` notices it, too
     assert report.judgement.linearizable is False
     assert not report.passed
 

@@ -84,7 +84,8 @@ def test_a_store_that_is_no_register_fails(
     said = told(capsys)
     assert (said["linearizable"], said["verdict"]) == (False, "fail")
     claims = {violation["claim"] for violation in said["other"]}  # type: ignore[attr-defined]
-    assert claims == {"linearizable"}
+    asserted = {"invariants_hold"} if plant is a_write_is_made_again else set()
+    assert claims == {"linearizable"} | asserted
     assert kvctl([*str(said["replay"]).split()[1:], "-o", "json"]) == 1
     assert told(capsys)["trace_hash"] == said["trace_hash"]
 
