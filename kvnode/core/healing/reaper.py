@@ -172,7 +172,7 @@ class Reaper:
             held = self._outbox.read(key)  # this turn may have written more than the store shows
         except Unreadable:
             return
-        wall = self._local.confirmed_wall
+        wall = self._local.drops_values_by
         if held is not None and 0 < held.expires_at <= wall:
             record = tuple(replace(v, value=None) if expired(v, wall) else v for v in held.record())
             self._outbox.write(key, held_of(record, held.actor))

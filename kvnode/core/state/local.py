@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections import Counter
 from random import Random
 
+from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.functions.registry import Functions
 from kvnode.core.metering.activity import Activity
@@ -43,7 +44,7 @@ from kvnode.core.values.clock import HybridClock
 from kvnode.core.values.store import Store
 from kvnode.protocol.codec import MEMBER_PROTOCOL
 from kvnode.protocol.histogram import Histogram
-from kvnode.protocol.ring import Ring
+from kvnode.protocol.ring import Ring, majority
 from kvnode.protocol.types import Millis, NodeId, WallMillis
 
 
@@ -243,6 +244,21 @@ class Local:
         """
         ahead = self.majority_ahead
         return 0 if ahead is None else min(self.proven_wall, self.clock.wall + ahead)
+
+    @property
+    def drops_values_by(self) -> WallMillis:
+        """The time up to which the bytes of expired values may go: mostly `confirmed_wall`.
+
+        A steady clock that began far behind never catches up. Those of a majority then count for it.
+        """
+        if self.majority_ahead is None or self.standing.refusal:
+            return 0
+        members, wall = self.routes.members, self.wall + min(0, self.majority_ahead)
+        if wall - self.steady > config.CLOCK_AHEAD_MAX_MS:
+            ahead = sorted(self.ahead.get(member, 0) for member in members)[-majority(len(members))]
+            if ahead > config.CLOCK_AHEAD_MAX_MS:
+                return min(wall, self.steady + ahead)
+        return self.confirmed_wall
 
     def until(self, peer: NodeId, left: Millis | None = None) -> WallMillis:
         """The deadline of what is sent to this peer now, by the peer's steady clock.

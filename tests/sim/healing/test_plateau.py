@@ -177,6 +177,21 @@ def test_a_node_that_starts_alone_with_a_wrong_clock_drops_no_value() -> None:
     assert counted(world) == [1] * 3
 
 
+def test_a_node_whose_clock_was_behind_at_its_first_start_drops_expired_values() -> None:
+    world = started()
+    world.crash("n2")
+    world.wipe("n2")
+    world.wall_skew("n2", -3_600_000)
+    world.restart("n2")
+    world.run(500)
+    world.wall_skew("n2", 0)
+    world.run(2_000)
+    for key, ttl_ms in (("short", 1_000), ("long", 60_000)):
+        world.wait(world.put(key, "v", "n1", ttl_ms=ttl_ms))
+    world.run(5_000)
+    assert counted(world) == [1] * 3
+
+
 def test_a_store_in_which_nothing_is_due_is_not_read(monkeypatch: pytest.MonkeyPatch) -> None:
     """Values that stay, a long time to live, and a tombstone within its grace."""
     world = started(Settings())
