@@ -30,6 +30,7 @@ from kvnode.core.placement.founding import (
     parse_address,
     parse_members,
 )
+from kvnode.protocol import events
 from kvnode.protocol.names import ANYWHERE, NotAnAddress, read_address, read_addresses, valid_name
 from kvnode.protocol.ring import Member
 from kvnode.protocol.topology import Founder
@@ -216,7 +217,7 @@ def same_cluster(store: Engine, cluster: str) -> None:
 
 def give_up(log: logging.Logger, why: str) -> NoReturn:
     """End the process with one line, in the log and on stderr."""
-    tell_end(log, why)
+    tell_end(log, events.NODE_FAILED(reason=why))
     raise SystemExit(FAILED)
 
 

@@ -429,7 +429,7 @@ def suspected(watch: Watch) -> None:
         told = min(
             e.wall_ms
             for e in watch.shown[-1].view.events
-            if e.text.startswith("n3: up -> suspect") and e.wall_ms >= begun_ms
+            if e.cause == "peer_suspected" and e.fields["node"] == "n3" and e.wall_ms >= begun_ms
         )
         whole.append((shown.at_ms - begun_ms) / 1000)
         ours.append((shown.at_ms - told) / 1000)

@@ -64,8 +64,14 @@ from kvctl.operate.browse import KeySearch
 from kvctl.operate.editing import UNSAFE
 from kvctl.target import Target, named_target
 from kvnode.config import DATABASES
+from kvnode.protocol.events import (
+    CONSOLE_COMMAND,
+    CONSOLE_COMMAND_FAILED,
+    CONSOLE_LOAD_STOPPED,
+    DEMO_STEP,
+)
+from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.requests import Event
-from kvnode.protocol.types import NodeId
 
 if TYPE_CHECKING:
     from kvctl.console.story import Story
@@ -367,12 +373,10 @@ class Console(App[None]):
         """What the story that runs beside the console has told last; empty without one."""
         return [((" " + self._told, "accent"),)] if self._told else []
 
-    def add_event(self, text: str, node: str = "console", kind: str = "command") -> None:
+    def add_event(self, occurrence: Occurrence, node: str = "console") -> None:
         """Add something that happened in this console to the events."""
         self._noted += 1
-        event = Event(
-            number=self._noted, wall_ms=self.now_ms(), node=NodeId(node), kind=kind, text=text
-        )
+        event = occurrence.event(self._noted, self.now_ms(), node)
         self.journal = [*self.journal, event][-JOURNAL_EVENTS_MAX:]
 
     def all_events(self) -> list[Event]:
@@ -388,7 +392,7 @@ class Console(App[None]):
         if self.story is None:
             return
         for line in self.story.news():
-            self.add_event(line, "demo", "story")
+            self.add_event(DEMO_STEP(narration=line), "demo")
             self._told = line
         if self.story.over:
             self.state.notice = "the story has ended: press q to close the console and print it"
@@ -532,7 +536,7 @@ class Console(App[None]):
         """Start the load, or stop it."""
         if self.traffic is not None and self.traffic.running:
             self.traffic.stop()
-            self.add_event(f"stopped: {self.traffic.action.short}")
+            self.add_event(CONSOLE_LOAD_STOPPED(command=self.traffic.action.short))
             self._renew()
         else:
             self.act(LOAD)
@@ -721,7 +725,7 @@ class Console(App[None]):
         if call.question and not await self.confirmed(action, call):
             return
         self.say(f"$ {action.short} ...", "accent")
-        self.add_event(f"$ {action.short}")
+        self.add_event(CONSOLE_COMMAND(command=action.short))
         if call.path == LOAD.argv and self.traffic is not None:
             self.traffic.start(action, self.runner)  # it has no end to wait for
             self.state.held = False
@@ -736,7 +740,7 @@ class Console(App[None]):
         opens = show and (call.only_reads or call.effect.reports) and len(rows) > 1
         if outcome.code and not opens:
             self.say(f"failed: {action.short}: {error_of(outcome)}", "bad")
-            self.add_event(f"failed ({outcome.code}): {error_of(outcome)}")
+            self.add_event(CONSOLE_COMMAND_FAILED(code=outcome.code, error=error_of(outcome)))
         elif opens:
             self._said = ()
             lines = [(clean(row),) for row in (*rows, *outcome.error.splitlines())]

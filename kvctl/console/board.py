@@ -23,6 +23,7 @@ from kvctl.console.model.writes import Writes
 from kvctl.console.text.status import State
 from kvctl.console.widgets.dialogs import Consequences
 from kvctl.console.widgets.tones import Line
+from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.requests import Event
 
 if TYPE_CHECKING:
@@ -84,7 +85,7 @@ class Board(Protocol):
         """The key that the user presses for an action, for a message."""
         ...
 
-    def add_event(self, text: str) -> None:
+    def add_event(self, occurrence: Occurrence) -> None:
         """Add something that was done in this console to the events."""
         ...
 

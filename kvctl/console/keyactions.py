@@ -36,6 +36,7 @@ from kvctl.operate.elements import ElementChange, ElementDraft
 from kvctl.operate.fields import FieldDraft, FieldName
 from kvctl.operate.parts import fetch_to_edit
 from kvctl.output import show
+from kvnode.protocol import events
 
 KEY_ACTS = (
     Key(id="edit_key", keys="e", action="edit", label="Edit", about="edit the value", show=True),
@@ -95,7 +96,7 @@ def _report(board: Board, text: str, change: KeyChange | ElementChange | None) -
     if isinstance(change, KeyChange) and change.before.is_description:
         change = None
     board.writes.last = None if change is None else Undoable(change, text)
-    board.add_event(text)
+    board.add_event(events.CONSOLE_WRITE(outcome=text))
     board.say(
         text if change is None else f"{text}; {board.key_for('undo_change')} undoes it", "good"
     )

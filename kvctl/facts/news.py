@@ -10,21 +10,19 @@ corrects their clocks, so steps of different members may be out of order by thei
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator
 
 from msgspec import Struct
 
-from kvctl.facts.health import DOWN, SUSPECT
+from kvctl.facts.health import DOWN, SUSPECT, UP
 from kvnode.config import BEAT_MS, DIRECT_BEATS_MAX, GOSSIP_MS
+from kvnode.protocol import events as declared
 from kvnode.protocol.requests import Event
 
 REPORTS, RESTARTED = "reports", "restarted"
 PAUSE_MS = 10_000
 """After a longer pause, what is said of a node is new news."""
-SILENT = re.compile(r"(\S+) has been silent for .*")
-VERDICT = re.compile(r"(\S+): \S+ -> (up|suspect|down)(?: \(suspected by (.*)\))?")
-BEGAN = re.compile(r"(\S+) began incarnation \d+(?: \(told by (\S+)\))?")
+VERDICTS = {declared.PEER_UP: UP, declared.PEER_SUSPECTED: SUSPECT, declared.PEER_DOWN: DOWN}
 
 
 class NewsStep(Struct, frozen=True):
@@ -115,11 +113,15 @@ def _steps(events: Iterable[Event]) -> Iterator[tuple[str, NewsStep]]:
     """Each step, and the node that it is about."""
     for event in events:
         at_ms, node = event.wall_ms, event.node
-        if event.kind == "suspect" and (said := SILENT.fullmatch(event.text)):
-            yield said[1], NewsStep(at_ms, node, REPORTS)
-        elif event.kind == "incarnation" and (said := BEGAN.fullmatch(event.text)):
-            yield said[1], NewsStep(at_ms, node, RESTARTED, (said[2] or said[1],))
-        elif event.kind == "liveness" and (said := VERDICT.fullmatch(event.text)):
-            reporters = tuple(said[3].split(", ")) if said[3] else ()
-            if (said[2], reporters) != (SUSPECT, (node,)):  # that is its own report once more
-                yield said[1], NewsStep(at_ms, node, said[2], reporters)
+        event_type, fields = declared.type_of(event), event.fields
+        if event_type is declared.PEER_SILENT:
+            yield fields["node"], NewsStep(at_ms, node, REPORTS)
+        elif event_type is declared.PEER_RESTARTED:
+            yield fields["node"], NewsStep(at_ms, node, RESTARTED, (fields["node"],))
+        elif event_type is declared.PEER_RESTART_RELAYED:
+            yield fields["node"], NewsStep(at_ms, node, RESTARTED, (fields["source"],))
+        elif event_type in VERDICTS:
+            state = VERDICTS[event_type]
+            reporters = () if state == UP else tuple(fields["reporters"].split(", "))
+            if (state, reporters) != (SUSPECT, (node,)):  # that is its own report once more
+                yield fields["node"], NewsStep(at_ms, node, state, reporters)

@@ -25,6 +25,7 @@ from kvctl.operate.replicas import explain_sides
 from kvctl.output import show
 from kvctl.render.why import KeyHistory
 from kvctl.scenarios.sandbox import Ran
+from kvnode.protocol.legacy.events import with_frozen_text
 from kvnode.protocol.reports import NodeReport, PeerView
 from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.ring import Ring, hash_slot, partition_of
@@ -141,8 +142,13 @@ class Measurement:
         return SystemRandom().choice(self._ring.owner_ids(self.partition(key)))
 
     def events(self, word: str) -> int:
-        """How many events of the nodes have this word in their text."""
-        return sum(word in event.text for event in self._client.admin.events())
+        """How many events of the nodes have this word in their text, today's or the frozen one."""
+        found = self._client.admin.events()
+        return sum(word in event.text or word in with_frozen_text(event).text for event in found)
+
+    def event_count(self, name: str) -> int:
+        """How many events of the nodes have this name or kind."""
+        return sum(name in (event.cause, event.kind) for event in self._client.admin.events())
 
     def others(self, node: str) -> str:
         """All members but one, with commas between them."""
@@ -294,6 +300,7 @@ FACTS = {
     "any-node": Fact("", Measurement.any_node, "a node"),
     "any-of": Fact("TEXT", Measurement.any_of, "one of {0}"),
     "any-owner": Fact("KEY", Measurement.any_owner, "an owner of {0}"),
+    "event-count": Fact("TEXT", Measurement.event_count, "the number of `{0}` events"),
     "events": Fact("TEXT", Measurement.events, "the number of events with `{0}`"),
     "others": Fact("NODE", Measurement.others, "the rest beside {0}"),
     "state": Fact("NODE", Measurement.state, "{0}"),

@@ -40,6 +40,7 @@ from kvctl.local.spec import ClusterSpec as ClusterSpec
 from kvctl.local.spec import NodeSpec as NodeSpec
 from kvctl.local.spec import door_address as door_address
 from kvctl.output import suggest
+from kvnode.protocol import events
 
 if TYPE_CHECKING:
     from kvctl.client.blocking import Client
@@ -164,7 +165,7 @@ class Cluster:
         """Record how a node ended. Its last words are gone when it starts again."""
         end = self.end_of(name)
         if end is not None:
-            log.tell("ended", f"{name} ended: {end[0]}", end[1])
+            log.tell(events.PROCESS_ENDED(node=name, reason=end[0]), end[1])
 
     # ---- changing --------------------------------------------------------------------------
 
@@ -258,7 +259,7 @@ class Cluster:
                     processes.send(fault.timer, signal.SIGKILL)
             log.faults = []
             if self.running():
-                log.tell("operator", "all nodes were stopped")
+                log.tell(events.CLUSTER_STOPPED())
             running = {
                 node.name: process
                 for node in self.spec.nodes
@@ -332,10 +333,7 @@ class Cluster:
                 log.faults = []
                 for node in self.spec.nodes:
                     self.remember_end(log, node.name)
-                log.tell(
-                    "operator",
-                    "all nodes were started again" if log.acts else "all nodes were started",
-                )
+                log.tell(events.CLUSTER_RESTARTED() if log.acts else events.CLUSTER_STARTED())
                 if self.spec.secure:
                     self.make_keys()
                 self.save()

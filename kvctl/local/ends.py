@@ -10,17 +10,17 @@ import json
 import os
 from collections.abc import Sequence
 from contextlib import suppress
-from pathlib import Path
 
 from kvctl.local.cluster import Cluster
+from kvnode.protocol import events
+from kvnode.protocol.eventtype import EventType
+from kvnode.protocol.legacy.events import parse_event
 from kvnode.protocol.requests import Event
 
-ON_PURPOSE = "injected fault"
-"""What a node writes last if a fault inside it has ended it."""
 BY_HAND = "an operator stopped it"
 SIGNALLED = "it stopped cleanly, at a signal from outside"
 KILLED = "its process was killed from outside, and left no last words"
-TAIL_BYTES = 1_024
+TAIL_BYTES = 8_192
 
 
 def ended(cluster: Cluster) -> dict[str, str]:
@@ -32,32 +32,39 @@ def ended(cluster: Cluster) -> dict[str, str]:
     found = {}
     for node in cluster.spec.nodes:
         if node.name not in struck and cluster.process(node.name) is None:
-            end, farewell = (
-                cluster.end_of(node.name),
-                _farewell(cluster.directory(node.name) / "log"),
-            )
+            end, stop = cluster.end_of(node.name), _logged_stop(cluster, node.name)
             if end is not None:
                 found[node.name] = end[0]
-            elif farewell != f"{node.name} has left the cluster":
-                stopped = _was_stopped(log.acts, node.name)
-                found[node.name] = BY_HAND if stopped else SIGNALLED if farewell else KILLED
+            elif stop is not events.NODE_LEFT:
+                stopped = _was_stopped(log.events(), node.name)
+                clean = stop is events.NODE_STOPPED
+                found[node.name] = BY_HAND if stopped else SIGNALLED if clean else KILLED
     return found
 
 
-def _farewell(log: Path) -> str:
-    """The last line of a node's log, if it tells of a clean end; else empty."""
+def ended_by_fault(cluster: Cluster, name: str) -> bool:
+    """Whether an injected fault has ended this node, which has no process."""
+    return _logged_stop(cluster, name) is events.NODE_FAILED_BY_FAULT
+
+
+def _logged_stop(cluster: Cluster, name: str) -> EventType | None:
+    """The event in the last line of a node's log, if that says why it stopped."""
+    log = cluster.directory(name) / "log"
     with suppress(OSError, ValueError, IndexError), log.open("rb") as file:
         file.seek(max(0, file.seek(0, os.SEEK_END) - TAIL_BYTES))
         last = json.loads(file.read().splitlines()[-1])
-        if isinstance(last, dict) and (last.get("kind"), last.get("level")) == ("stop", "info"):
-            return str(last.get("text"))
-    return ""
+        if isinstance(last, dict) and last.get("kind") == "stop":
+            if "cause" in last:
+                return events.EVENTS.get(str(last["cause"]))
+            older = parse_event("stop", str(last.get("text")))
+            return older.type if older else None
+    return None
 
 
 def _was_stopped(acts: Sequence[Event], name: str) -> bool:
     """Whether the last that was done to a node was to stop it."""
-    about = [act.text for act in acts if act.text.startswith((f"{name} ", "all nodes "))]
-    return bool(about) and about[-1].endswith("stopped")
+    about = [events.type_of(act) for act in acts if act.fields.get("node", name) == name]
+    return bool(about) and about[-1] in (events.PROCESS_STOPPED, events.CLUSTER_STOPPED)
 
 
 def happened(cluster: Cluster) -> list[Event]:
@@ -65,4 +72,4 @@ def happened(cluster: Cluster) -> list[Event]:
     log = cluster.faults()
     for node in cluster.spec.nodes:
         cluster.remember_end(log, node.name)
-    return log.acts
+    return log.events()

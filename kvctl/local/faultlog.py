@@ -5,7 +5,7 @@ Promises: a fault is ACTIVE only after its process was seen to obey. An id is ne
 cluster. Every fault can be seen with `kvctl fault ls`, which reads this file.
 
     {"next": 3, "faults": [{"id": "f1", "target": "n3", "kind": "pause", "since": ..., "expires": ...}],
-     "acts": [[1, 1790000000000, "kvctl", "operator", "n3 was paused"]]}
+     "acts": [[1, 1790000000000, "kvctl", "operator", "n3 was paused", "process_paused", ...]]}
 """
 
 from __future__ import annotations
@@ -18,8 +18,9 @@ import msgspec
 from msgspec import Struct
 
 from kvctl.local.processes import Process
+from kvnode.protocol.eventtype import Occurrence
+from kvnode.protocol.legacy.events import upgraded, with_frozen_text
 from kvnode.protocol.requests import Event
-from kvnode.protocol.types import NodeId
 
 ACTS_MAX = 200
 """How many acts are kept. `kvctl events` reads them all."""
@@ -52,13 +53,17 @@ class FaultLog(Struct):
     ended: list[Fault] = []
     """The latest faults that are over. Their `expires` is when they ended."""
 
-    def tell(self, kind: str, text: str, at_ms: int | None = None) -> None:
+    def tell(self, occurrence: Occurrence, at_ms: int | None = None) -> None:
         """Record what happened to a node, as an event that no node can tell. Once is enough."""
         at_ms = time.time_ns() // 1_000_000 if at_ms is None else at_ms
         # The time names an event, so that whoever has seen it knows it again.
-        event = Event(number=0, wall_ms=at_ms, node=NodeId("kvctl"), kind=kind, text=text)
-        if event not in self.acts:
-            self.acts = [*self.acts, event][-ACTS_MAX:]
+        event = occurrence.event(0, at_ms, "kvctl")
+        if event not in self.events():
+            self.acts = [*self.acts, with_frozen_text(event)][-ACTS_MAX:]
+
+    def events(self) -> list[Event]:
+        """The acts, with their values and today's sentences."""
+        return [upgraded(act) for act in self.acts]
 
     def add(self, target: str, kind: str, since: int, expires: int | None) -> Fault:
         """Record a new fault as PENDING."""

@@ -28,7 +28,14 @@ from kvctl.local.cluster import Cluster
 from kvctl.local.faultlog import ACTIVE, Fault, FaultLog, write_whole
 from kvctl.local.processes import Process
 from kvctl.output import suggest
+from kvnode.protocol import events
 
+EVENTS = {
+    "kill": events.PROCESS_KILLED,
+    "stop": events.PROCESS_STOPPED,
+    "wipe": events.PROCESS_WIPED,
+    "pause": events.PROCESS_PAUSED,
+}
 KINDS = {"kill": "killed", "stop": "stopped", "wipe": "wiped", "pause": "paused"}
 """Each fault, and what was done to its node."""
 OBEYS_S = 5.0
@@ -67,7 +74,7 @@ def inflict(cluster: Cluster, target: str, kind: str, for_s: float | None) -> Fa
         except BaseException:
             _forget(log, fault)
             raise
-        log.tell("operator", f"{target} was {KINDS[kind]}")
+        log.tell(EVENTS[kind](node=target))
         return log.put(msgspec.structs.replace(fault, state=ACTIVE))
 
 
@@ -96,7 +103,7 @@ def stop(cluster: Cluster, target: str) -> bool:
     with cluster.changing() as log:
         for old in log.of(target):
             _forget(log, old)
-        log.tell("operator", f"{target} was stopped")
+        log.tell(events.PROCESS_STOPPED(node=target))
         return cluster.end(target)
 
 
@@ -134,7 +141,8 @@ def _start_again(cluster: Cluster, log: FaultLog, target: str) -> Process:
     cluster.remember_end(log, target)
     process = cluster.start(target)
     processes.send(process, signal.SIGCONT)
-    log.tell("operator", f"{target} {'was started' if held is None else 'goes on'} again")
+    started = events.PROCESS_RESTARTED if held is None else events.PROCESS_RESUMED
+    log.tell(started(node=target))
     return process
 
 

@@ -32,6 +32,7 @@ from kvctl.local.faultlog import Fault
 from kvctl.output import Object, Table, View, show, suggest, tally, utc
 from kvctl.render.diagnosis import finding_object, headline
 from kvctl.render.shape import progress_json
+from kvnode.protocol.events import kind_label
 from kvnode.protocol.histogram import coarse_counts
 from kvnode.protocol.reports import DoorView, NodeReport
 from kvnode.protocol.requests import ClusterReport, Event
@@ -377,6 +378,8 @@ def event_json(event: Event) -> Object:
         "kind": event.kind,
         "text": event.text,
         "level": happening(event).level,
+        "cause": event.cause or None,
+        "fields": event.fields,
     }
 
 
@@ -385,13 +388,13 @@ def last_of(limit: int | None) -> slice:
     return slice(-limit if limit else None, None)
 
 
-def events_view(events: Sequence[Event], limit: int | None = None) -> View:
+def events_view(events: Sequence[Event], limit: int | None = None, form: str = "table") -> View:
     """The view of `events`, oldest first: each event as an object, and a row for each fact. With a
     limit, only the last ones of both.
     """
     last = last_of(limit)
     objects = [event_json(e) for e in events[last]]
-    rows = tuple(map(happening_row, happenings(events)[last]))
+    rows = tuple(happening_row(fact, form) for fact in happenings(events)[last])
     table = Table(
         columns=("AT", "NODE", "KIND", "TEXT", "LEVEL", "SEEN BY"),
         rows=rows,
@@ -401,12 +404,12 @@ def events_view(events: Sequence[Event], limit: int | None = None) -> View:
     return View("events", {"events": objects, "count": len(objects)}, table, objects)
 
 
-def happening_row(one: Happening) -> tuple[str, ...]:
-    """The row of a fact in the table of `events`."""
+def happening_row(one: Happening, form: str) -> tuple[str, ...]:
+    """The row of a fact in the table of `events`. Only people get a label for its kind."""
     return (
         utc(one.at_ms) or "-",
         ",".join(map(show, one.nodes)),
-        show(one.kind),
+        show(kind_label(one.kind) if form in ("table", "wide") else one.kind),
         show(one.text),
         one.level,
         ",".join(map(show, one.told_by)),

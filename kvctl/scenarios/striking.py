@@ -19,7 +19,7 @@ from functools import partial
 from kvctl.client import session as wire
 from kvctl.client.errors import KvError
 from kvctl.facts.faults import in_force
-from kvctl.local.ends import ON_PURPOSE
+from kvctl.local.ends import ended_by_fault
 from kvctl.operate.nodefaults import heal
 from kvctl.scenarios.live import LiveGround
 from kvctl.scenarios.machines import Machines
@@ -183,12 +183,13 @@ class Striker:
         """Whether a fault ended this node, which has ended. If not, note that."""
         words = self._machines.cluster.last_words(name)
         held = any(name in fault.nodes and fault.kind in PROCESS for fault in self._active.values())
-        if ON_PURPOSE in words:
+        injected = ended_by_fault(self._machines.cluster, name)
+        if injected:
             # The node may have ended before its answer to the order left.
             for place, fault in self._active.items():
                 if fault.kind in BAD_DISKS and name in fault.nodes:
                     self._obeyed(place, name)
-        if held or ON_PURPOSE in words:
+        if held or injected:
             return True
         self.ended[name] = words
         return False

@@ -21,7 +21,9 @@ from kvnode import config
 from kvnode.auth.identities import Identities, Principal, fingerprint, password_hash
 from kvnode.auth.roles import MONITORING, NEEDS, UNLOGGED, Action, Role, action_name, action_of
 from kvnode.auth.scopes import Scope, in_no_scope, message_in_scope
+from kvnode.protocol import events
 from kvnode.protocol.backup.restores import BeginRestore
+from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.history import AskHistory
 from kvnode.protocol.messages import ClientRequest, Error, Failed, Message
 from kvnode.protocol.types import Millis
@@ -55,7 +57,7 @@ class Guard:
         self.identities = identities
         """The list in force. A reload replaces it."""
         self.counters = counters
-        self._actions: list[str] = []
+        self._actions: list[tuple[str, str]] = []
         """What operators did since the last `take_events`."""
         self._refusals: Counter[str] = Counter()
         """Text -> how often. Invariant: at most `REFUSALS_LOG_LINES` texts, and `OTHERS`."""
@@ -90,7 +92,7 @@ class Guard:
             self.refuse("scope", self.denial(who, action))
             return False
         if least == Role.ADMIN and action not in UNLOGGED and action not in MONITORING:
-            self._actions.append(f"{who.name} ordered {action_name(action)} {details}".rstrip())
+            self._actions.append((who.name, f"{action_name(action)} {details}".rstrip()))
         return True
 
     def is_member(self, user: str) -> bool:
@@ -136,21 +138,25 @@ class Guard:
         room = text in self._refusals or len(self._refusals) < config.REFUSALS_LOG_LINES
         self._refusals[text if room else OTHERS] += times
 
-    def take_events(self, now: Millis) -> list[tuple[str, str]]:
-        """Kind and text of the events that are due for the log."""
-        events = []
+    def take_events(self, now: Millis) -> list[Occurrence]:
+        """The events that are due for the log."""
+        due = []
         if self._actions:
-            for text, count in Counter(self._actions).items():
-                events.append(("audit", text if count == 1 else f"{text} ({count} times)"))
+            for (user, action), count in Counter(self._actions).items():
+                if count == 1:
+                    due.append(events.ADMIN_ACTION(user=user, action=action))
+                else:
+                    due.append(events.ADMIN_ACTION_REPEATED(user=user, action=action, count=count))
             self._actions.clear()
         if self._refusals and now >= self._log_at:
             self._log_at = now + config.REFUSALS_LOG_MS
-            events += [
-                ("refused", f"refused{f' {count} times' if count > 1 else ''}: {text}")
-                for text, count in self._refusals.items()
-            ]
+            for reason, count in self._refusals.items():
+                if count == 1:
+                    due.append(events.ACCESS_REFUSED(reason=reason))
+                else:
+                    due.append(events.ACCESS_REFUSED_REPEATEDLY(count=count, reason=reason))
             self._refusals.clear()
-        return events
+        return due
 
 
 def _within_role(message: Message, role: Role) -> Message:

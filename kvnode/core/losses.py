@@ -13,6 +13,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.values.damage import LOST_LEAVES, MARKED_RESTORED, decode_leaves, encode_leaves
 from kvnode.core.values.leafsets import LeafSet
+from kvnode.protocol import events
 
 
 class Losses:
@@ -30,14 +31,12 @@ class Losses:
         local = self._local
         self.rebuilds = local.store.health.rebuilds
         if self.rebuilds:
-            local.event("damage", f"the table is rebuilt: {local.store.health.outcome}")
+            local.event(events.TABLE_REBUILT(outcome=local.store.health.outcome))
             local.standing.lost_at = local.now
             local.promises.on_rebuilt(max(local.wall, local.steady), local.routes)
         if local.outbox.fact(MARKED_RESTORED):
             local.outbox.note(MARKED_RESTORED, b"")
-            local.event(
-                "amnesia", "this disk is marked as restored: it votes once it has caught up"
-            )
+            local.event(events.DISK_RESTORED())
             self._on_lost(None)
         if self._unrecovered():
             self.lose({})
@@ -50,11 +49,10 @@ class Losses:
         local.standing.incomplete = {slot >> routes.shift for slot in alone}
         local.outbox.note(LOST_LEAVES, encode_leaves(alone))
         if alone:
-            local.event("damage", "rows are lost, and they have no replica: see kvctl check")
+            local.event(events.ROWS_LOST())
         partitions = {slot >> routes.shift for slot in leaves.keys() - alone.keys()}
         if partitions := set(filter(routes.holds, partitions)):
-            text = f"{len(partitions)} partitions may have lost rows; refilling them from replicas"
-            local.event("damage", text)
+            local.event(events.ROWS_MISSING(partitions=len(partitions)))
             local.standing.lost_at = local.now
             self._on_lost(partitions)
 
@@ -75,5 +73,5 @@ class Losses:
         if partitions := self._local.standing.incomplete:
             self._local.standing.incomplete = set()
             self._local.outbox.note(LOST_LEAVES, b"")
-            self._local.event("damage", "an operator accepted the loss of rows that had no replica")
+            self._local.event(events.ROWS_WAIVED())
         return partitions

@@ -57,6 +57,7 @@ from kvnode.core.topology.gate import GATED, OF_STRANGERS
 from kvnode.core.transactions.paged.backlogs import StreamBacklogs
 from kvnode.core.transfer.wiring import Transfers
 from kvnode.core.values.hashtree import span_of
+from kvnode.protocol import events
 from kvnode.protocol import messages as m
 from kvnode.protocol.backup.restores import UNFINISHED
 from kvnode.protocol.history import Probe, ProbeReply
@@ -428,14 +429,14 @@ class Node:
             return
         peers = self._local.peers
         if peers.beats(peer) if isinstance(message, m.Beat | m.Gossip) else peers.answered(peer):
-            self._local.event("heard", f"{peer} answers again")
+            self._local.event(events.PEER_ANSWERS(node=peer))
 
     def failed_at(self, sender: Address, message: m.Message, why: str) -> None:
         """A message was dropped for a bug of ours: tell of it, and a client that it may have been
         acted on.
         """
         local = self._local
-        self._judge.drop(sender, type(message).__name__, f"a bug in kvnode, {why}")
+        self._judge.drop_for_bug(sender, type(message).__name__, why)
         if not isinstance(sender, str):
             text = f"{local.me} could not serve this, for a bug in kvnode"
             rid = getattr(message, "rid", 0)
@@ -453,7 +454,7 @@ class Node:
         """A message to this peer could not be handed over: it cannot be reached now."""
         local = self._local
         if local.peers.avoid(peer, local.now, cut_off=True):
-            local.event("avoided", f"{peer} cannot be reached")
+            local.event(events.PEER_UNREACHABLE(node=peer))
         for on_peer_lost in self._mechanisms.at_lost_peer:
             on_peer_lost(peer)
 

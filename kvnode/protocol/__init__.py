@@ -14,6 +14,7 @@ topology.py      changes of the ring, and moves of partitions
 caches.py        the declarations of cache databases, and their figures
 annotations.py   what operators and autoscalers note in the cluster
 backup/          snapshots of nodes, and the blocks of a restore
+events.py        every event, declared once; `eventtype.py` says what a declaration is
 faults.py        faults that someone orders inside a node
 wire.py          base and fields that all messages share, and the errors
 rules.py         what each message declares: role, epoch rule, validation
@@ -23,6 +24,7 @@ context.py       the token that hands a client's knowledge back with its next wr
 authors.py       names of writes, by which several attempts are one write
 ranking.py       which node to ask first, and when to ask a second one
 histogram.py     latencies in a fixed number of buckets
+legacy/          the frozen sentences on which older releases rely
 limits.py        values and new members that clients and nodes refuse in the same words
 names.py         what a node or cluster may be called
 redis/           the table of Redis commands, and how hashes, lists and sets are packed

@@ -8,7 +8,7 @@ Never: say what only members may say: that is in `replication.py`.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Annotated, TypeAlias, final
+from typing import Annotated, Any, TypeAlias, final
 
 from msgspec import Meta, Struct
 from msgspec.structs import replace
@@ -699,6 +699,9 @@ class ClusterReport(Wire, frozen=True, tag=26):
     """The nodes outside that the asked node knows."""
 
 
+EventPairs: TypeAlias = tuple[tuple[Text, Text | int | float], ...]
+
+
 class Event(Struct, frozen=True, array_like=True, gc=False):
     """Something that happened on a node."""
 
@@ -707,6 +710,16 @@ class Event(Struct, frozen=True, array_like=True, gc=False):
     node: NodeId
     kind: Text
     text: Text
+    cause: Text = ""
+    """The name of its declaration in `events.py`. Older nodes send only the fields above."""
+    level: Text = "info"
+    pairs: EventPairs = ()
+    """The name and value of each field."""
+
+    @property
+    def fields(self) -> dict[str, Any]:
+        """The values of which the text speaks, by name."""
+        return dict(self.pairs)
 
 
 class EventList(Wire, frozen=True, tag=27):

@@ -16,9 +16,11 @@ import msgspec
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.core.state.events import AUDIT
 from kvnode.core.state.local import Local
 from kvnode.core.values.store import EXHAUSTED
+from kvnode.protocol import events
+from kvnode.protocol.eventtype import Occurrence
+from kvnode.protocol.legacy.events import audit_event, frozen_text
 from kvnode.protocol.types import WallMillis
 
 SLOT, UNFINISHED = "audit.{}", "audit.unfinished"
@@ -31,6 +33,7 @@ class AuditRecord(Struct, frozen=True, array_like=True, order=True):
     serial: int
     wall_ms: WallMillis
     text: str
+    """Who sent what. Once it has ended, the frozen sentence of its event."""
 
 
 class AuditOutcome(NamedTuple):
@@ -39,6 +42,16 @@ class AuditOutcome(NamedTuple):
     text: str
     harmless: bool = False
     """Whether it has certainly destroyed nothing."""
+    done: bool = False
+    """Whether it was carried out. `text` then says what it deleted, or is empty."""
+
+    def event(self, command: str) -> Occurrence:
+        """The event of a command that ended so."""
+        if not self.done:
+            return events.COMMAND_OUTCOME(command=command, outcome=_shortened(self.text))
+        if self.text:
+            return events.COMMAND_DELETED(command=command, result=self.text)
+        return events.COMMAND_DONE(command=command)
 
 
 class AuditTrail:
@@ -54,17 +67,17 @@ class AuditTrail:
         records = sorted(record for slot in slots for record in self._load(slot))
         self._serial = records[-1].serial if records else 0
         for record in records:
-            local.events.add(record.wall_ms, AUDIT, record.text, protected=True)
+            local.events.add(record.wall_ms, audit_event(record.text), protected=True)
         local.events.restored = local.events.number
         for record in self._load(UNFINISHED):
-            self._keep(record.wall_ms, f"{record.text}: {INTERRUPTED}")
+            self._keep(record.wall_ms, AuditOutcome(INTERRUPTED).event(record.text))
             self.unsaved[UNFINISHED] = []
 
     def begin(self, token: Hashable, text: str) -> None:
         """A command has arrived. `text` says who sent what."""
         record = AuditRecord(0, self._local.wall, _shortened(text))
         self._unfinished[token] = record
-        self._local.event(AUDIT, f"{record.text}: started")
+        self._local.event(events.COMMAND_STARTED(command=record.text))
         self._note_unfinished()
 
     def end(self, token: Hashable, outcome: AuditOutcome) -> None:
@@ -74,11 +87,11 @@ class AuditTrail:
 
     def record(self, text: str, outcome: AuditOutcome) -> None:
         """Record a command whose outcome is known."""
-        text = f"{_shortened(text)}: {_shortened(outcome.text)}"
+        event = outcome.event(_shortened(text))
         if outcome.harmless:
-            self._local.event(AUDIT, text)
+            self._local.event(event)
         else:
-            self._keep(self._local.wall, text)
+            self._keep(self._local.wall, event)
             self.save()
 
     def save(self) -> None:
@@ -89,11 +102,11 @@ class AuditTrail:
             self._local.outbox.note(name, msgspec.msgpack.encode(records) if records else b"")
         self.unsaved.clear()
 
-    def _keep(self, wall: WallMillis, text: str) -> None:
+    def _keep(self, wall: WallMillis, event: Occurrence) -> None:
         self._serial += 1
         slot = SLOT.format(self._serial % config.AUDIT_RECORDS_MAX)
-        self.unsaved[slot] = [AuditRecord(self._serial, wall, text)]
-        self._local.events.add(wall, AUDIT, text, protected=True)
+        self.unsaved[slot] = [AuditRecord(self._serial, wall, frozen_text(event))]
+        self._local.events.add(wall, event, protected=True)
 
     def _note_unfinished(self) -> None:
         self.unsaved[UNFINISHED] = list(self._unfinished.values())[: config.AUDIT_UNFINISHED_MAX]

@@ -11,6 +11,8 @@ import resource
 import sys
 
 from kvnode import config
+from kvnode.protocol import events
+from kvnode.protocol.eventtype import Occurrence
 
 
 class DescriptorLimit:
@@ -26,17 +28,10 @@ class DescriptorLimit:
         """Whether a new connection may stay, beside so many others."""
         return descriptor < self._ceiling and clients < config.GUESTS_MAX
 
-    def warning(self, descriptor: int, clients: int = 0) -> str:
-        """What to log if a new connection is near a limit; otherwise empty."""
+    def warning(self, descriptor: int, clients: int = 0) -> Occurrence | None:
+        """What to log if a new connection is near a limit."""
         if descriptor >= self._ceiling * config.CONNECTIONS_WARNING_SHARE:
-            return (
-                f"open files are running out: with {self._ceiling} of {self._files} in use, Redis, "
-                "memcached and DynamoDB clients are refused. Look for leaked connections "
-                "(kvctl activity), or raise `ulimit -n`"
-            )
+            return events.FILES_RUNNING_OUT(ceiling=self._ceiling, limit=self._files)
         if clients >= config.GUESTS_MAX * config.CONNECTIONS_WARNING_SHARE:
-            return (
-                f"nearly {config.GUESTS_MAX} clients are connected, and further ones are refused. "
-                "Look for leaked connections (kvctl activity)"
-            )
-        return ""
+            return events.CLIENTS_NEAR_LIMIT(limit=config.GUESTS_MAX)
+        return None

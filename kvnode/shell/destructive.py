@@ -157,7 +157,7 @@ def _flush_outcome(deleted: int, error: str) -> AuditOutcome:
     if error:
         harmless = not (deleted or error.startswith(NOT_SURE))
         return AuditOutcome(f"failed with at least {_keys(deleted)} deleted: {error}", harmless)
-    return AuditOutcome(f"done, {_keys(deleted)} deleted", harmless=not deleted)
+    return AuditOutcome(f"{_keys(deleted)} deleted", harmless=not deleted, done=True)
 
 
 def _outcome(kind: type, reply: object) -> AuditOutcome:
@@ -167,13 +167,13 @@ def _outcome(kind: type, reply: object) -> AuditOutcome:
         case m.Failed():
             return AuditOutcome(f"refused: {reply.message}", harmless=True)
         case m.Done() if kind is m.DropHints:
-            return AuditOutcome(f"done, {reply.count:,} dropped", harmless=not reply.count)
+            return AuditOutcome(f"{reply.count:,} dropped", harmless=not reply.count, done=True)
         case TableReply() if reply.status >= 500:
             return AuditOutcome(f"outcome unknown: {error_name(reply)}")
         case TableReply() if reply.status >= 400:
             return AuditOutcome(f"refused: {error_name(reply)}", harmless=True)
         case _:
-            return AuditOutcome("done")
+            return AuditOutcome("", done=True)
 
 
 def _keys(count: int) -> str:

@@ -30,6 +30,8 @@ from kvnode.fronts.common.desk import Desk, Tell
 from kvnode.fronts.common.oversized import Oversized
 from kvnode.fronts.dynamodb.connection import HttpDesk
 from kvnode.fronts.memcached.tally import Tally
+from kvnode.protocol.events import SLOW_SUBSCRIBER_CLOSED, SLOW_SUBSCRIBERS_CLOSED
+from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.messages import DoorView, Message
 from kvnode.protocol.types import ClientId, Millis, WallMillis
 from kvnode.shell.closing import LingeringSockets, has_hung_up
@@ -104,8 +106,8 @@ class Doors:
         self.paged_keys: Container[bytes] = ()
         """Keys that the node expects to have large collections."""
         self.largest_pair_bytes: Callable[[], int] = lambda: config.PAIR_BYTES_CEILING
-        self.warnings: list[tuple[str, str]] = []
-        """Kinds and texts of events. The loop takes them out, and logs them."""
+        self.warnings: list[Occurrence] = []
+        """For the node's events. The loop takes them out."""
         self.usage_of: Callable[[Guest], ClientUsage] = lambda _: ClientUsage()
         """Where the client of a connection is counted."""
         self._rng = rng
@@ -436,7 +438,7 @@ class Doors:
         usage = connection.fileno(), len(self._guests)
         if self._now >= self._warn_at and (warning := self._limit.warning(*usage)):
             self._warn_at = self._now + config.WARNING_S * 1000
-            self.warnings.append(("connections", warning))
+            self.warnings.append(warning)
         return self._limit.admits(*usage)
 
     def _turn_away(self, door: Door, connection: socket.socket) -> None:
@@ -548,9 +550,9 @@ class Doors:
         connection = guest.desk.connection
         limit = config.SUBSCRIBER_BUFFER_BYTES
         if guest.unsent > limit and any(connection.subscribed):
-            who = f"the subscriber at {address_text(*guest.peer)}"
-            text = f"{who} left more than {limit >> 20} MB unread, and was disconnected"
-            self.warnings.append(("pubsub", text))
+            self.warnings.append(
+                SLOW_SUBSCRIBER_CLOSED(address=address_text(*guest.peer), limit_mb=limit >> 20)
+            )
             self._cut_off(guest)
         elif connection.listener is not None and connection.listener.abandoned:
             owes_replies = self._stopping and guest.out
@@ -569,8 +571,7 @@ class Doors:
             self.buffered -= len(guest.out) + len(guest.backlog)
             self._cut_off(guest)
             closed += 1
-        text = f"clients left {limit >> 20} MB unread: disconnected {closed} of the subscribers"
-        self.warnings.append(("pubsub", text))
+        self.warnings.append(SLOW_SUBSCRIBERS_CLOSED(limit_mb=limit >> 20, subscribers=closed))
 
     # ---- answering -------------------------------------------------------------------------
 

@@ -19,7 +19,8 @@ from pathlib import Path
 import msgspec
 
 from kvnode import __version__, config
-from kvnode.shell.log import LogWriter
+from kvnode.protocol.eventtype import Occurrence
+from kvnode.shell.log import LogWriter, log_occurrence
 
 FAILED = 1
 
@@ -71,13 +72,13 @@ def shape_of(message: object) -> str:
     return repr(message)
 
 
-def tell_end(log: logging.Logger, why: str) -> None:
+def tell_end(log: logging.Logger, failure: Occurrence) -> None:
     """Say why this node stops, in one line, in the log and on stderr."""
-    log.error("%s", why, extra={"kind": "stop"})
+    log_occurrence(log, failure)
     for handler in log.handlers:
         handler.flush()
     if not any(isinstance(h, LogWriter) and h.path is None for h in log.handlers):
-        print(f"kvnode: {why}", file=sys.stderr, flush=True)
+        print(f"kvnode: {failure.text}", file=sys.stderr, flush=True)
 
 
 def end_soon() -> None:

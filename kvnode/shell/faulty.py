@@ -24,6 +24,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Sends
 from kvnode.core.values.store import Aside
 from kvnode.core.values.versions import Held
+from kvnode.protocol import events
 from kvnode.protocol.faults import NEARLY_FULL_DISK, Fault
 from kvnode.protocol.messages import Message, Put
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
@@ -33,13 +34,13 @@ from kvnode.shell.store import StoreFailed
 from kvnode.shell.transport import Transport
 from kvnode.shell.unread import Unread
 
-FULL = (
-    "a write failed (database or disk is full: an injected fault): restart the node, its faults "
-    "end with it"
-)
-IO_ERROR = (
-    "a commit failed (disk I/O error: an injected fault): restart the node, its faults end with it"
-)
+
+class InjectedFailure(StoreFailed):
+    """An injected fault has made the disk fail."""
+
+    def __init__(self, operation: str, error: str) -> None:
+        self.event = events.NODE_FAILED_BY_FAULT(operation=operation, error=error)
+        super().__init__(self.event.text)
 
 
 class Links(Protocol):
@@ -302,7 +303,7 @@ class FaultyEngine:
         """
         faults = self._faults
         if faults.disk_full:
-            raise StoreFailed(FULL)
+            raise InjectedFailure("write", "database or disk is full")
         self._inner.submit(number, writes, aside)
         if faults.fsync_fails and not self._failing:
             self._failing = number
@@ -318,7 +319,7 @@ class FaultyEngine:
         """The last turn to report as durable. Raises `StoreFailed`."""
         told = self._slow.durable(self._inner.durable(), self.now, self._faults.commit_ms)
         if self._failing and told >= self._failing:
-            raise StoreFailed(IO_ERROR)
+            raise InjectedFailure("commit", "disk I/O error")
         return told
 
 
@@ -378,7 +379,7 @@ class Injector:
         """
         faults = self._faults
         for fault in faults.expire(now):
-            self._local.event("fault", f"{fault.id} {fault.kind} is over")
+            self._local.event(events.FAULT_EXPIRED(id=fault.id, fault=fault.kind))
         lost = self._bad_transport.deliver(now)
         self._bad_engine.now = now
         bad_disk = faults.on_disk or not self._bad_engine.idle

@@ -32,6 +32,7 @@ from kvnode.core.placement.founding import (
 from kvnode.core.placement.soundness import member_problem, ring_problem
 from kvnode.net.dialer import Dialer, new_dealer
 from kvnode.net.resolver import Resolver
+from kvnode.protocol import events
 from kvnode.protocol.codec import (
     CLIENT,
     PROTOCOL_VERSION,
@@ -43,6 +44,7 @@ from kvnode.protocol.codec import (
 from kvnode.protocol.messages import Error, Failed, Founder, Hello, Message, Welcome
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import Address, NodeId
+from kvnode.shell.log import log_occurrence
 from kvnode.shell.transport import Transport
 
 
@@ -227,10 +229,10 @@ class Founding:
                 member is None and ring.generation(me.id) and ring.cluster == self._mine.cluster
             )
             if not former and (member is None or member.address != me.address):
-                text = (
-                    f"a node of cluster {ring.label} answers, which has no {me.id} at {me.address}"
+                other = events.BOOTSTRAP_OTHER_CLUSTER(
+                    cluster=ring.label, node=me.id, address=me.address
                 )
-                self._transport.strangers.warn(text, now)
+                self._transport.strangers.warn(other, now)
             elif problem := differing_flags(self._mine, ring, f"cluster {ring.label}"):
                 raise CannotJoin(f"the cluster exists, and was founded with other flags: {problem}")
             else:
@@ -241,10 +243,10 @@ class Founding:
     def _tell_obstacles(self, now: float) -> None:
         strangers, security = self._transport.strangers, self._transport.security
         if security is not None:
-            security.on_turn(now * 1000, None, lambda kind, text: strangers.warn(text, now))
+            security.on_turn(now * 1000, None, lambda event: strangers.warn(event, now))
         state = self._state(now)
         if self._differing or now - self._began > config.FOUNDER_LAPSE_MS / 1000:
-            strangers.warn(f"the cluster is not founded yet: this node {state}", now)
+            obstacle = events.BOOTSTRAP_FLAGS_DIFFER if self._differing else events.BOOTSTRAP_WAITS
+            strangers.warn(obstacle(state=state), now)
         while strangers.warnings:
-            level = logging.ERROR if self._differing else logging.WARNING
-            self._log.log(level, "%s", strangers.warnings.pop(0), extra={"kind": "founding"})
+            log_occurrence(self._log, strangers.warnings.pop(0), kind="founding")

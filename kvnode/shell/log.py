@@ -2,12 +2,7 @@
 
 Promises: each line is one object with time, node, kind and text. A log that nobody reads costs
 lines, which are counted, and stops nothing. Never: holds a value of a key, or is written to by the
-hot path.
-
-    error      the node stops, or refuses to work until an operator acts: page somebody
-    warning    the cluster is degraded, or may have lost something: look soon
-    info       starts, stops, changes of shape, recoveries
-    debug      single steps of background work that are repeated by themselves
+hot path. The line of a declared event also has its name, as `cause`.
 """
 
 from __future__ import annotations
@@ -16,7 +11,6 @@ import datetime
 import logging
 import os
 import queue
-import re
 import threading
 from contextlib import suppress
 from itertools import pairwise
@@ -26,38 +20,23 @@ import msgspec
 
 from kvnode import config
 from kvnode.config.textfile import private
+from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.requests import Event
 
 LEVELS = {name: getattr(logging, name.upper()) for name in ("debug", "info", "warning", "error")}
 STDERR = 2
-EVENT_LEVELS = (
-    (logging.DEBUG, re.compile(r"repair: partition \d+ with \S+ given up")),
-    (logging.ERROR, re.compile(r"clock: .*correct the system time|nonsense: .*a bug in kvnode")),
-    (
-        logging.WARNING,
-        re.compile(r"liveness: .*-> down|hints: .*(damaged|dropped)|moves: .*is down"),
-    ),
-    (
-        logging.WARNING,
-        re.compile(
-            r"(address|amnesia|branch|connections|damage|decree|history|nonsense|overloaded|scrub|table):"
-        ),
-    ),
-    (
-        logging.WARNING,
-        re.compile(
-            r"(oversized|script|stall|unread|unreadable|unsupported):"
-            r"|votes: an operator|disk: the disk is full"
-        ),
-    ),
-)
-"""The level of an event, by the first pattern that `KIND: TEXT` matches. All others are `info`."""
 
 
-def level_of(event: Event) -> int:
-    """The level at which an event is logged."""
-    line = f"{event.kind}: {event.text}"
-    return next((level for level, pattern in EVENT_LEVELS if pattern.match(line)), logging.INFO)
+def write_event(log: logging.Logger, event: Event) -> None:
+    """Log an event at its level."""
+    log.log(LEVELS[event.level], "%s", event.text, extra={"kind": event.kind, "cause": event.cause})
+
+
+def log_occurrence(log: logging.Logger, occurrence: Occurrence, kind: str = "") -> None:
+    """Log an event that the node does not keep, under its own kind or under this one."""
+    declared = occurrence.type
+    extra = {"kind": kind or declared.kind, "cause": declared.name}
+    log.log(LEVELS[declared.level], "%s", occurrence.text, extra=extra)
 
 
 class JsonLines(logging.Formatter):
@@ -77,6 +56,8 @@ class JsonLines(logging.Formatter):
             "kind": getattr(record, "kind", record.name),
             "text": record.getMessage().encode(errors="backslashreplace").decode(),
         }
+        if cause := getattr(record, "cause", ""):
+            line["cause"] = cause
         if record.exc_info:
             line["trace"] = self.formatException(record.exc_info)
         return msgspec.json.encode(line).decode()

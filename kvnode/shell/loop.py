@@ -24,13 +24,15 @@ from kvnode.core.driver import Driver
 from kvnode.core.node import Node
 from kvnode.core.state.outbox import Turn
 from kvnode.core.topology.negotiation import RANGES
+from kvnode.protocol import events
+from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.messages import Event, Message
 from kvnode.protocol.types import Address, Millis
 from kvnode.shell.clients import ConnectedClients
 from kvnode.shell.destructive import DestructiveCommands
 from kvnode.shell.doors import MARK, Doors
 from kvnode.shell.ending import BugReports
-from kvnode.shell.faulty import Commits, Injector, Links
+from kvnode.shell.faulty import Commits, InjectedFailure, Injector, Links
 from kvnode.shell.history.recorder import Recorder
 from kvnode.shell.lua.process import LuaProcess
 from kvnode.shell.monitoring.monitor import Monitor
@@ -91,8 +93,8 @@ class Loop:
         os.set_blocking(self._stop_write, False)
         self._stop_by: Millis = 0
         """When a clean stop ends at the latest; 0 until one begins."""
-        self.failure = ""
-        """Why the node stopped by itself; empty while it runs."""
+        self.failure: Occurrence | None = None
+        """Why the node stopped by itself; None while it runs."""
 
     @property
     def left(self) -> bool:
@@ -135,17 +137,21 @@ class Loop:
                 )
                 if self._node.halt:
                     # Whoever left as it was asked to has come to a good end.
-                    self.failure = "" if self.left else self._node.halt
+                    if not self.left:
+                        self.failure = events.NODE_FAILED(reason=self._node.halt)
                     return
                 if self._stop_by and (self._finish() or local.now >= self._stop_by):
                     return
+        except InjectedFailure as injected:
+            self.failure = injected.event
         except StoreFailed as failed:
-            self.failure = self._lost_storage() or str(failed)
+            self.failure = events.NODE_FAILED(reason=self._lost_storage() or str(failed))
         except Exception as bug:  # noqa: BLE001 -- whatever it is, its own state may be wrong now: it must not go on
-            self.failure = self._lost_storage() or (
+            reason = self._lost_storage() or (
                 f"{self._node.id} stops because of a bug in kvnode: {self._bugs.write(bug)}. "
                 "Start it again"
             )
+            self.failure = events.NODE_FAILED(reason=reason)
         finally:
             self._lua.close()
 
@@ -206,7 +212,7 @@ class Loop:
                 for key in result.oversized:
                     self._doors.oversized.note(key)
         while lua.warnings:
-            self._local.event("script", lua.warnings.pop(0))
+            self._local.event(lua.warnings.pop(0))
 
     def _arrived(self, now: Millis) -> Iterator[tuple[Address, list[Message]]]:
         """What the sockets hold. Clients that do not read, or ask for too much, are turned away."""
@@ -248,20 +254,18 @@ class Loop:
             self._doors.on_turn(self._local.now, self._local.cluster_wall)
             while self._doors.bugs:
                 why = self._bugs.write(self._doors.bugs.pop())
-                self._local.event(
-                    "nonsense", f"a client was disconnected because of a bug in kvnode, {why}"
-                )
+                self._local.event(events.CLIENT_HIT_BUG(report=why))
             while self._doors.warnings:
-                self._local.event(*self._doors.warnings.pop(0))
+                self._local.event(self._doors.warnings.pop(0))
             while self._doors.oversized.warnings:
-                self._local.event("oversized", self._doors.oversized.warnings.pop(0))
+                self._local.event(self._doors.oversized.warnings.pop(0))
             if cut := self._doors.cut_deaf(self._local.now):
                 self._tell_of_cut(len(cut), config.UNSENT_MS_MAX, cut[0] if len(cut) == 1 else "")
             if self._doors.buffered:
                 unread += self._doors.kept_bytes
         self._local.memory.unread = unread
         while self._sockets.strangers.warnings:
-            self._local.event("address", self._sockets.strangers.warnings.pop(0))
+            self._local.event(self._sockets.strangers.warnings.pop(0))
         self._follow_ring()
 
     def _follow_ring(self) -> None:
@@ -269,24 +273,21 @@ class Loop:
         node, protocol = self._node, self._sockets.negotiation.protocol
         if protocol != self._local.protocol:
             self._local.protocol = protocol
-            self._local.event("protocol", f"this node speaks member protocol {protocol} now")
+            self._local.event(events.PROTOCOL_CHANGED(protocol=protocol))
         if node.shaping.neighbours() != self._neighbours:
             self._neighbours = node.shaping.neighbours()
             for peer in self._sockets.join_ring(node.ring, node.shaping.outsiders.members()):
-                self._local.event("address", f"cannot connect to {peer}: its address is invalid")
+                self._local.event(events.ADDRESS_INVALID(node=peer))
 
     def _tell_of_cut(self, cut: int, silent_ms: int, who: str = "") -> None:
         """Report clients that were disconnected because they ask and do not read. `who` is the only
         one, if its name is known.
         """
-        if cut:
-            seconds = f"{silent_ms // 1000} s"
-            text = (
-                f"{who or 'a client'} did not read its replies for {seconds}, and was disconnected"
-                if cut == 1
-                else f"{cut} clients did not read their replies for {seconds}, and were disconnected"
-            )
-            self._local.event("unread", text)
+        seconds = silent_ms // 1000
+        if cut == 1:
+            self._local.event(events.SLOW_CLIENT_CLOSED(client=who or "a client", seconds=seconds))
+        elif cut:
+            self._local.event(events.SLOW_CLIENTS_CLOSED(clients=cut, seconds=seconds))
 
     def on_bug(self, sender: Address, message: Message, bug: Exception) -> None:
         """A mechanism could not act on a message: report that, answer a client, go on with the

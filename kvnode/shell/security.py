@@ -30,9 +30,11 @@ from kvnode.config import keystate
 from kvnode.core.placement.founding import is_loopback
 from kvnode.fronts.common.connection import Connection, Guarded
 from kvnode.fronts.protocols import COMMAND_ROLES
+from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.reports import Setting
 from kvnode.protocol.types import Millis
 from kvnode.shell.doors import Doors
+from kvnode.shell.log import log_occurrence
 
 LOG = logging.getLogger("kvnode")
 TLS_FILES = "set of TLS certificates"
@@ -202,7 +204,9 @@ class Security:
             return connection
         return accept_tls(self._tls[protocol], connection, speaker.login, self._budget)
 
-    def on_turn(self, now: Millis, doors: Doors | None, event: Callable[[str, str], None]) -> None:
+    def on_turn(
+        self, now: Millis, doors: Doors | None, event: Callable[[Occurrence], None]
+    ) -> None:
         """Close connections that have not logged in, and tell what is to be told.
 
         Refusals go to the log alone: a stranger must not push the node's events out of its memory.
@@ -223,11 +227,11 @@ class Security:
                 self.guard.counters["handshakes_unfinished"] += 1
             else:
                 self.guard.refuse(cause, text)
-        for kind, text in self.guard.take_events(now):
-            if kind == "refused":
-                LOG.warning("%s", text, extra={"kind": kind})
+        for occurrence in self.guard.take_events(now):
+            if occurrence.type.kind == "refused":
+                log_occurrence(LOG, occurrence)
             else:
-                event(kind, text)
+                event(occurrence)
 
     def reload_soon(self) -> None:
         """Reload in the next turn. Safe to call from a signal handler."""

@@ -42,6 +42,7 @@ from kvnode.fronts.redis.cluster import Guide
 from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.fronts.redis.guarded import GuardedRedis
 from kvnode.fronts.redis.scripts.requests import ScriptCache
+from kvnode.protocol import events
 from kvnode.protocol.messages import Event
 from kvnode.protocol.reports import Setting
 from kvnode.protocol.ring import Member, Ring
@@ -55,7 +56,7 @@ from kvnode.shell.faulty import Injector
 from kvnode.shell.history.archive import Archive
 from kvnode.shell.history.recorder import Recorder
 from kvnode.shell.joining import CannotJoin, Founding, ask_for_ring, may_stand_outside
-from kvnode.shell.log import level_of
+from kvnode.shell.log import log_occurrence, write_event
 from kvnode.shell.loop import Loop
 from kvnode.shell.monitoring.monitor import Monitor
 from kvnode.shell.monitoring.systemd import notify_ready
@@ -162,8 +163,8 @@ def serve(launch: Launch, engine: Engine, log: logging.Logger) -> bool:
             transport.doors.close()
         transport.close(config.STOP_LINGER_MS)
     if not loop.failure:
-        how = "has left the cluster" if loop.left else "stopped"
-        log.info("%s %s", me, how, extra={"kind": "stop"})
+        ending = events.NODE_LEFT if loop.left else events.NODE_STOPPED
+        log_occurrence(log, ending(node=me))
     return not loop.failure
 
 
@@ -425,7 +426,7 @@ def log_event(log: logging.Logger, then: Callable[[], None]) -> Callable[[Event]
     """A function that writes a node's events into its log, and calls `then` after each."""
 
     def tell(event: Event) -> None:
-        log.log(level_of(event), "%s", event.text, extra={"kind": event.kind})
+        write_event(log, event)
         then()
 
     return tell

@@ -7,6 +7,8 @@ once a minute. Never: keeps more than a bounded number of warnings, whoever call
 from __future__ import annotations
 
 from kvnode import config
+from kvnode.protocol import events
+from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.reports import Stranger
 from kvnode.protocol.types import NodeId
 
@@ -17,20 +19,23 @@ class Strangers:
     def __init__(self) -> None:
         self.at: dict[NodeId, tuple[Stranger, float]] = {}
         """Peer -> who answers at its address, and when it did last. Empty in good times."""
-        self.warnings: list[str] = []
+        self.warnings: list[Occurrence] = []
         """For the log. The loop takes them out."""
-        self._warned: dict[str, float] = {}
+        self._warned: dict[Occurrence, float] = {}
 
     def found(self, stranger: Stranger, now: float) -> None:
         """Another node has answered in the place of a peer."""
         self.at[stranger.node] = stranger, now
-        self.warn(stranger.text, now)
+        conflict = events.ADDRESS_CONFLICT(
+            address=stranger.address, node=stranger.node, other=stranger.who
+        )
+        self.warn(conflict, now)
 
-    def warn(self, text: str, now: float) -> None:
+    def warn(self, event: Occurrence, now: float) -> None:
         """Have this logged, unless it was lately."""
-        if text not in self._warned and len(self._warned) < config.WARNINGS_MAX:
-            self._warned[text] = now
-            self.warnings.append(text)
+        if event not in self._warned and len(self._warned) < config.WARNINGS_MAX:
+            self._warned[event] = now
+            self.warnings.append(event)
 
     def expire(self, now: float) -> None:
         """Forget strangers that have stopped answering, and old warnings."""

@@ -42,6 +42,14 @@ from kvnode.protocol.codec import (
     Greeting,
     encode_batches,
 )
+from kvnode.protocol.events import (
+    ADDRESS_UNRESOLVED,
+    CONNECTION_PROBLEM,
+    FOREIGN_PEER,
+    FOREIGN_PEER_AT_LONE_NODE,
+    PEER_MISDIRECTED,
+)
+from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.messages import CONTROL, Error, Failed, Hello, Message, Put, RingTold
 from kvnode.protocol.names import dialable
 from kvnode.protocol.reports import Stranger
@@ -63,10 +71,6 @@ NOBLOCK = int(zmq.NOBLOCK)
 SNDMORE = int(zmq.NOBLOCK | zmq.SNDMORE)
 EVENTS, RCVMORE = int(zmq.EVENTS), int(zmq.RCVMORE)
 POLLIN, POLLOUT = int(zmq.POLLIN), int(zmq.POLLOUT)
-LOST_DISK = (
-    ". If this node is that member, and has lost its disk: stop it, and start it on an empty "
-    "directory with --join"
-)
 
 
 class Transport:
@@ -199,7 +203,10 @@ class Transport:
                     continue
                 moved |= dialer.failing(now)
                 if problem := dialer.resolver.problem:
-                    strangers.warn(f"{peer} at {dialer.resolver.address}: {problem}", now)
+                    address = dialer.resolver.address
+                    strangers.warn(
+                        ADDRESS_UNRESOLVED(node=peer, address=address, reason=problem), now
+                    )
             if moved and not any(dialer.outdated for dialer in dialers):
                 # Heartbeats reach the peer from now on, so it will ask, and must get its answers.
                 strangers.at.pop(peer, None)
@@ -318,7 +325,8 @@ class Transport:
             who = self._guard.identities.by_key.get(frame.get("User-Id")) if self._guard else None
             self.unread.begin(connection, int(frame.get("__fd")), who.name if who else "")
             if warning := self._limit.warning(self.unread.lines[connection].fd):
-                self.strangers.warn(warning, time.monotonic())
+                problem = CONNECTION_PROBLEM(reason=warning.text)
+                self.strangers.warn(problem, time.monotonic())
         return frame.bytes, "" if self._guard is None else frame.get("User-Id")
 
     def _accept(self, connection: bytes, frame: bytes, user: str) -> Received | None:
@@ -372,7 +380,7 @@ class Transport:
         if speakers.protocol != negotiation.protocol:
             speakers.speak(negotiation.protocol)
         if not admitted and (problem := negotiation.problem(greeting)):
-            self.strangers.warn(problem, time.monotonic())
+            self.strangers.warn(CONNECTION_PROBLEM(reason=problem), time.monotonic())
         return admitted
 
     def _turn_back(
@@ -390,11 +398,7 @@ class Transport:
             offer = [RingTold(ring)] if ring.cluster_id and not greeting.cluster_id else []
             self._send_back(connection, [Failed(0, 0, Error.REFUSED, who), *offer])
             if greeting.cluster_id and ring.cluster_id:
-                of = "this cluster" if ours else f"another cluster (id {greeting.cluster_id:016x})"
-                text = f"{greeting.name} of {of} looks for its member {greeting.to} at this address"
-                if not ours and len(ring.members) == 1:
-                    text += LOST_DISK
-                self.strangers.warn(text, time.monotonic())
+                self.strangers.warn(_misdirection(greeting, ring), time.monotonic())
             return self._drop("foreign")
         hellos: list[Message] = [ask for ask in messages if ours and type(ask) is Hello]
         if len(hellos) < len(messages):
@@ -595,3 +599,11 @@ class Transport:
                 dealer.close(linger_ms)
             self._router.close(linger_ms)
         self._context.destroy(linger=0)
+
+
+def _misdirection(greeting: Greeting, ring: Ring) -> Occurrence:
+    """The event for a node that has dialled this address to reach another one."""
+    if greeting.cluster_id == ring.cluster_id:
+        return PEER_MISDIRECTED(source=greeting.name, node=greeting.to)
+    foreign = FOREIGN_PEER_AT_LONE_NODE if len(ring.members) == 1 else FOREIGN_PEER
+    return foreign(source=greeting.name, cluster=f"{greeting.cluster_id:016x}", node=greeting.to)

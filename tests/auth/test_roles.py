@@ -19,6 +19,12 @@ from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.protocol import messages as m
 from kvnode.protocol.backup.restores import BeginRestore, EndRestore, RestoreBlock, RestoreProgress
 from kvnode.protocol.backup.snapshots import OpenSnapshot, ReadSnapshot, ReleaseSnapshot
+from kvnode.protocol.events import (
+    ACCESS_REFUSED,
+    ACCESS_REFUSED_REPEATEDLY,
+    ADMIN_ACTION,
+    ADMIN_ACTION_REPEATED,
+)
 from tests.harness.fronts.logins import (
     PASSWORD,
     PEOPLE,
@@ -42,7 +48,7 @@ def test_a_reader_may_get_and_is_told_why_it_may_not_put() -> None:
     assert (refusal.rid, refusal.error, refusal.maybe_applied) == (2, m.Error.REFUSED, False)
     assert refusal.message == "read-user has the role read, and Put needs write"
     assert guard.counters == {"denied_role": 1}
-    assert guard.take_events(0) == [("refused", f"refused: {refusal.message}")]
+    assert guard.take_events(0) == [ACCESS_REFUSED(reason=refusal.message)]
 
 
 @pytest.mark.parametrize(
@@ -125,8 +131,8 @@ def test_an_order_is_logged_with_who_gave_it_and_a_put_is_not() -> None:
     guard = new_guard()
     order = m.StageChange(3, m.ChangeKind.LEAVE, "n2")
     assert guard.screen(USERS[Role.ADMIN], [PUT, order]) == ([PUT, order], [])
-    told = 'admin-user ordered StageChange {"kind":"LEAVE","node":"n2","new":""}'
-    assert guard.take_events(0) == [("audit", told)]
+    action = 'StageChange {"kind":"LEAVE","node":"n2","new":""}'
+    assert guard.take_events(0) == [ADMIN_ACTION(user="admin-user", action=action)]
 
 
 def test_a_flood_of_refusals_is_counted_whole_and_makes_few_lines() -> None:
@@ -135,7 +141,7 @@ def test_a_flood_of_refusals_is_counted_whole_and_makes_few_lines() -> None:
         guard.screen(f"key {number % 100}", [GET])
     events = guard.take_events(0)
     assert len(events) == config.REFUSALS_LOG_LINES + 1
-    assert events[-1] == ("refused", f"refused 920 times: {OTHERS}")
+    assert events[-1] == ACCESS_REFUSED_REPEATEDLY(count=920, reason=OTHERS)
     guard.screen("another", [GET])
     assert guard.take_events(config.REFUSALS_LOG_MS - 1) == []
     assert len(guard.take_events(config.REFUSALS_LOG_MS)) == 1
@@ -282,4 +288,6 @@ def test_monitoring_is_not_logged_and_repeated_orders_make_one_line() -> None:
     guard = new_guard()
     for command in ["slowlog|len", "slowlog|reset"] * 3_000:
         assert guard.permits(PEOPLE[Role.ADMIN], ("redis", command))
-    assert guard.take_events(0) == [("audit", "admin-user ordered SLOWLOG RESET (3000 times)")]
+    assert guard.take_events(0) == [
+        ADMIN_ACTION_REPEATED(user="admin-user", action="SLOWLOG RESET", count=3000)
+    ]

@@ -117,7 +117,11 @@ def test_the_operator_needs_no_flag_and_each_order_is_logged_with_the_name(secur
     assert kvctl("get", "cart").text.strip() == "milk"
     key = kvctl("config", "view", "--origin", "-o", "json").json["settings"][-1]
     assert (key["origin"], Path(key["value"]).name) == ("cluster local", "admin.key")
-    assert "admin ordered PauseRepair" in kvctl("events", "--kind", "audit").text
+    assert any(
+        event["fields"].get("user") == "admin"
+        and event["fields"]["action"].startswith("PauseRepair")
+        for event in kvctl("events", "--kind", "audit", "-o", "json").json["events"]
+    )
     assert secure.logged("admin ordered PauseRepair")
 
 

@@ -323,7 +323,7 @@ async def test_what_helps_is_run_from_the_first_screen() -> None:
         await pilot.press("x")
         await settled(pilot)
         assert runner.lines == ["kvctl fault heal f1"]
-        assert any(event.text == "$ kvctl fault heal f1" for event in app.journal)
+        assert any(event.fields == {"command": "kvctl fault heal f1"} for event in app.journal)
 
 
 @awaited

@@ -13,6 +13,7 @@ from kvctl.console.widgets.tones import text_of
 from kvctl.facts.news import News, NewsStep, news_of
 from kvctl.facts.schemes import compared
 from kvctl.render.merkle import cost_text
+from kvnode.protocol.legacy.events import upgraded
 from kvnode.protocol.reports import ExchangeTrace, TracedBranch
 from kvnode.protocol.requests import Event
 from kvnode.protocol.types import NodeId
@@ -30,7 +31,7 @@ NODES = ["n1", "n2", "n3", "n4"]
 
 
 def events(*told: tuple[int, str, str, str]) -> list[Event]:
-    return [Event(1, ms, NodeId(node), kind, text) for ms, node, kind, text in told]
+    return [upgraded(Event(1, ms, NodeId(node), kind, text)) for ms, node, kind, text in told]
 
 
 def drawn(told: list[Event]) -> list[str]:

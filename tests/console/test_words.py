@@ -10,6 +10,7 @@ from kvctl.console.text.events import event_lines
 from kvctl.console.widgets.pane import LazyLines
 from kvctl.console.widgets.screennames import places
 from kvctl.console.widgets.tones import Line, fit, text_of
+from kvnode.protocol.legacy.events import upgraded
 from kvnode.protocol.messages import Event
 from kvnode.protocol.types import NodeId
 from tests.harness.kvctl.pilot import (
@@ -32,7 +33,7 @@ def text(line: Line) -> str:
 def told(*events: tuple[str, str, int]) -> list[Event]:
     """Make events from their node, their text and their time."""
     return [
-        Event(number=i, wall_ms=at, node=NodeId(node), kind="liveness", text=what)
+        upgraded(Event(number=i, wall_ms=at, node=NodeId(node), kind="liveness", text=what))
         for i, (node, what, at) in enumerate(events, 1)
     ]
 

@@ -15,6 +15,7 @@ from kvnode.core.placement.plan import plan_of
 from kvnode.core.placement.soundness import ring_problem, successor_problem
 from kvnode.core.placement.transitions import cancelled, departed, flipped
 from kvnode.protocol import messages as m
+from kvnode.protocol.events import RING_BUFFER_FULL
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import (
     NO_BALLOT,
@@ -50,6 +51,7 @@ from tests.harness.core.voting import (
     vote_promised,
     vote_yes,
 )
+from tests.harness.events import emitted
 from tests.harness.sim.babble import broken_rings
 from tests.harness.sim.stories import FIVE, keys_of
 
@@ -366,7 +368,7 @@ def test_what_one_member_says_of_a_later_ring_is_kept_up_to_a_bound() -> None:
         (N3, 1),
     ]
     assert hand.counters["dropped_at_gate"] == 16
-    assert sum("more of a later ring" in event.text for event in hand.local.events.after(0)) == 1
+    assert len(emitted(hand.local, RING_BUFFER_FULL)) == 1
 
 
 @pytest.mark.parametrize("kind", [m.ChangeKind.LEAVE, m.ChangeKind.FORCE_REMOVE])

@@ -16,6 +16,7 @@ import redis
 from kvctl.testing import TemporaryCluster, cluster
 from kvnode import config
 from kvnode.protocol import messages as m
+from kvnode.protocol.legacy.events import with_frozen_text
 from tools.live.watching import eventually
 
 
@@ -32,7 +33,9 @@ def own_home(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 
 def records(node: TemporaryCluster) -> list[str]:
     with node.client() as client:
-        texts = [event.text for event in client.admin.events() if event.kind == "audit"]
+        texts = [
+            with_frozen_text(event).text for event in client.admin.events() if event.kind == "audit"
+        ]
     return [re.sub(r"127\.0\.0\.1:\d+", "HOST", text) for text in texts]
 
 
@@ -54,7 +57,9 @@ def test_a_flush_is_remembered_after_harmless_commands_and_a_restart(
     assert records(node).count(expected) == 1
     node.restart("n1")
     assert [text for text in records(node) if "cron" in text] == [expected]
-    assert sum("13: done, 2 keys" in line for line in node.events(10_000)) == 1
+    assert (
+        sum("database 13" in line and "2 keys deleted" in line for line in node.events(10_000)) == 1
+    )
 
 
 def test_each_protocol_names_the_target_and_the_outcome(node: TemporaryCluster) -> None:

@@ -17,6 +17,7 @@ from pymemcache.exceptions import MemcacheError
 
 from kvctl import KvError
 from kvctl.testing import TemporaryCluster, cluster
+from kvnode.protocol.events import NODE_STOPPED
 from tests.conftest import eventually
 
 STOPS = int(os.environ.get("CLEAN_STOPS", "3"))
@@ -123,7 +124,7 @@ def stop_under_load(running: TemporaryCluster, number: int) -> None:
     for future in futures:
         future.result()
     stops = [line for line in running.events(1_000) if f" {node} stop: " in line]
-    assert stops[-1].endswith(f"{node} stopped")
+    assert stops[-1].endswith(NODE_STOPPED(node=node).text)
     running.heal()
     applied = {key: read() for key, read in work.applied.items()}
     assert applied == {key: work.answered.count(key) for key in applied}

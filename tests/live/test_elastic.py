@@ -12,8 +12,10 @@ from pathlib import Path
 import pytest
 
 from kvctl import Client, KvError
+from kvnode.protocol.events import NODE_REMOVED
 from kvnode.protocol.messages import ChangeKind
 from tests.conftest import eventually
+from tests.harness.events import says
 from tools.live.operators import Operator, Processes, processes
 
 pytestmark = (
@@ -115,7 +117,7 @@ def test_a_fourth_node_joins_under_load_is_killed_half_way_and_finishes_then_ano
 
     again = cluster.start("n2")
     assert again.wait(20) == 1
-    assert "never returns" in cluster.log("n2").splitlines()[-1]
+    assert says(cluster.log("n2").splitlines()[-1], NODE_REMOVED)
     operator.close()
 
 
@@ -145,7 +147,7 @@ def test_a_node_that_was_killed_is_replaced_by_a_new_one(cluster: Processes) -> 
 
     back = cluster.start("n3")
     assert back.wait(30) == 1
-    assert "no member of cluster local any more" in cluster.log("n3")
+    assert says(cluster.log("n3"), NODE_REMOVED)
     operator.close()
 
 

@@ -17,8 +17,10 @@ import pytest
 from kvctl_demo.readback import read_back
 
 from kvctl import Client, KvError, NotFound
+from kvnode.protocol.events import NODE_REMOVED
 from tests.conftest import Kvctl, Ran, eventually
 from tests.harness.cases import ALL
+from tests.harness.events import says
 from tools.live.procs import free_ports
 from tools.live.watching import reports, until
 
@@ -69,9 +71,10 @@ def all_there(kvctl: Kvctl) -> None:
     assert found.whole, str(found)
 
 
-def told_of(kvctl: Kvctl, text: str) -> bool:
-    """Whether the events of the last minute say this."""
-    return text in kvctl("events", "--since", "1m").text
+def told_of(kvctl: Kvctl, cause: str, node: str) -> bool:
+    """Whether the last minute has this event about this node."""
+    events = kvctl("events", "--since", "1m", "-o", "json").json["events"]
+    return any(event["cause"] == cause and event["fields"]["node"] == node for event in events)
 
 
 def test_a_full_disk_stops_a_transfer_which_says_so_and_goes_on_once_there_is_room(
@@ -89,7 +92,7 @@ def test_a_full_disk_stops_a_transfer_which_says_so_and_goes_on_once_there_is_ro
     full = four("fault", "full-disk", "n4", "--for", "60s", "--yes")
     assert full.code == 0, full.errors
     assert eventually(lambda: "disk is full" in four("node", "logs", "n4").text, 20)
-    assert eventually(lambda: told_of(four, "cannot move to n4, which is down"), 20)
+    assert eventually(lambda: told_of(four, "moves_blocked", "n4"), 20)
     status = four("status", "-o", "table")
     assert "n4 waits: it is down" in status.text and "kvctl node start n4" in status.text
     waiting = four("wait", "ring-ready", "--timeout", "100ms")
@@ -99,7 +102,7 @@ def test_a_full_disk_stops_a_transfer_which_says_so_and_goes_on_once_there_is_ro
     assert four("node", "start", "n4").code == 0  # at the pace of its settings
     ready = four("wait", "ring-ready", "--timeout", "60s")
     assert ready.code == 0, ready.errors
-    assert eventually(lambda: told_of(four, "moves no longer wait for n4"))
+    assert eventually(lambda: told_of(four, "moves_resumed", "n4"))
     assert members(four)["n4"] == "normal"
     all_there(four)
 
@@ -289,7 +292,7 @@ def test_a_removed_node_that_comes_back_with_its_old_data_serves_nobody(
             check=False,
         )
         assert ran.returncode == 1, ran.stdout + ran.stderr
-        assert "never returns" in (ran.stdout + ran.stderr).strip().splitlines()[-1]
+        assert says((ran.stdout + ran.stderr).strip().splitlines()[-1], NODE_REMOVED)
     with client(four) as kv, pytest.raises(NotFound):
         kv.get("gone", mode="quorum")
     assert set(members(four)) == others

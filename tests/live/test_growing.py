@@ -16,7 +16,9 @@ import pytest
 from kvctl_demo.readback import read_back
 
 from kvctl import Client, KvError
+from kvnode.protocol.events import NODE_REMOVED
 from tests.conftest import Kvctl, eventually
+from tests.harness.events import says
 
 KEYS = {b"kept:%05d" % i: b"v" * 200 for i in range(600)}
 
@@ -199,7 +201,7 @@ def test_healing_what_killed_a_former_member_brings_nobody_back(grown: Kvctl) ->
 def test_a_local_cluster_does_not_use_a_removed_name_again(grown: Kvctl) -> None:
     """Neither as a new node, nor with its old disk."""
     again = grown("node", "add", "n3")
-    assert again.code == 9 and ("never returns" in again.errors or "has had" in again.errors)
+    assert again.code == 9 and (says(again.errors, NODE_REMOVED) or "has had" in again.errors)
     assert grown("cluster", "join", "n3").code == 5, "no such node waits outside"
     assert grown("node", "start", "n3").code == 5, "kvctl up has forgotten it"
 

@@ -85,18 +85,19 @@ def test_a_lab_is_taken_as_text_and_leaves_nothing_behind(tmp_path: Path) -> Non
 
 def diagnosed(cluster: LabCluster) -> str:
     """The letter of the node that is behind, found in the events as a learner would."""
-    (number,) = set(re.findall(r"hints for n(\d) were dropped", cluster.run(["events"]).out))
-    return "abcde"[int(number) - 1]
+    events = json.loads(cluster.run(["events", "-o", "json"]).out)["events"]
+    (node,) = {event["fields"]["node"] for event in events if event["cause"] == "hints_dropped"}
+    return "abcde"[int(node[1:]) - 1]
 
 
 def injected(cluster: LabCluster) -> dict[str, str]:
     """The letters of the node and of its fault."""
     listed = cluster.run(["events", "--kind", "fault,operator", "-o", "jsonl"]).out
-    kinds = {"slow-disk": "a", "delay": "b", "pause": "c"}
+    kinds = {"slow-disk": "a", "delay": "b", "process_paused": "c"}
     for event in map(json.loads, listed.splitlines()):
-        if kind := re.search("|".join(kinds), event["text"]):
-            number = re.findall(r"\bn(\d)\b", f"{event['text']} {event['node']}")[0]
-            return {"N": "abc"[int(number) - 1], "F": kinds[kind[0]]}
+        if letter := kinds.get(event["fields"].get("fault", event["cause"])):
+            node = event["fields"].get("node", event["node"])
+            return {"N": "abc"[int(node[1:]) - 1], "F": letter}
     raise AssertionError(listed)
 
 

@@ -11,6 +11,7 @@ import redis
 from kvctl.facts.diagnosis.audit import CARRIED_OUT
 from kvctl.testing import cluster
 from kvnode import config
+from kvnode.protocol.events import type_of
 from kvnode.protocol.redis.databases import stored_key
 from tests.conftest import eventually
 
@@ -111,6 +112,6 @@ def test_a_diagnosis_recognizes_the_record_of_a_destructive_command(running):
 
     def recognized():
         events = client.admin.history(0, timeout=30).nodes["n1"].events
-        return [event for event in events if CARRIED_OUT.search(event.text)]
+        return [event for event in events if type_of(event) in CARRIED_OUT]
 
     assert eventually(recognized, 60)

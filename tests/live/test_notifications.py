@@ -71,7 +71,10 @@ def test_a_subscriber_that_does_not_read_is_disconnected_and_the_others_go_on(no
             assert quick.get_message(timeout=60)["data"] == payload
 
     assert counts[:8] == [2] * 8 and counts[-1] == 1
-    assert "more than 8 MB unread" in nodes.kvctl("events").text
+    assert any(
+        event["cause"] == "slow_subscriber_closed" and event["fields"]["limit_mb"] == 8
+        for event in nodes.kvctl("events", "-o", "json").json["events"]
+    )
 
 
 def test_an_element_goes_to_the_waiter_that_is_still_there(nodes, doors):

@@ -18,7 +18,9 @@ from pymemcache import Client as Memcached
 from kvctl import KvError
 from kvctl.operate.nodefaults import gather
 from kvctl.testing import cluster
+from kvnode.protocol.events import DISK_FULL
 from tests.conftest import eventually
+from tests.harness.events import says
 from tests.tables.shapes import definition
 
 ITEM = {"TableName": "things", "Item": {"pk": {"S": "a"}}}
@@ -107,9 +109,7 @@ def test_nearly_full_disks_refuse_new_data_and_serve_the_rest(c):
             kv.put(mode, b"larger")
         assert kv.get(mode).value == b"v"
         kv.delete(mode)
-        assert eventually(
-            lambda: sum("disk: the disk is full" in line for line in c.events()) >= 3, 30
-        )
+        assert eventually(lambda: sum(says(line, DISK_FULL) for line in c.events()) >= 3, 30)
         c.heal()
         kv.put(mode, b"larger")
 

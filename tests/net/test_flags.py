@@ -13,8 +13,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kvnode import config
-from kvnode.protocol.messages import Event
-from kvnode.protocol.types import NodeId
 from kvnode.shell import log as logs
 from kvnode.shell.flags import FLAGS, BadFlag, Configured, command_line, configure, option
 from tests.conftest import Kvctl, eventually
@@ -156,21 +154,3 @@ def test_a_full_log_file_is_rotated_and_the_oldest_goes(
         "log.2": "line 3\n",
         "log.3": "line 2\n",
     }
-
-
-@pytest.mark.parametrize(
-    ("kind", "text", "level"),
-    [
-        ("liveness", "n2: suspect -> down (suspected by n1, n3)", logging.WARNING),
-        ("liveness", "n2: down -> up", logging.INFO),
-        (
-            "clock",
-            "this node's clock is 90 s behind its peers': correct the system time",
-            logging.ERROR,
-        ),
-        ("clock", "this node's clock agrees with its peers' again", logging.INFO),
-        ("repair", "partition 7 with n2 given up at root: it cannot be reached", logging.DEBUG),
-    ],
-)
-def test_the_level_of_an_event_says_whether_to_look(kind: str, text: str, level: int) -> None:
-    assert logs.level_of(Event(1, 1, NodeId("n1"), kind, text)) == level

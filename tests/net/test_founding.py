@@ -13,6 +13,7 @@ import pytest
 
 from kvctl import Client, KvError, NoEndpoint
 from kvnode.core.placement.founding import found
+from kvnode.protocol.events import NODE_REMOVED
 from kvnode.protocol.requests import ChangeKind
 from kvnode.protocol.ring import Member
 from kvnode.protocol.topology import Founder
@@ -20,6 +21,7 @@ from kvnode.protocol.types import NodeId
 from kvnode.shell import joining
 from kvnode.shell.strangers import Strangers
 from tests.conftest import eventually
+from tests.harness.events import says
 from tests.harness.live.nodes import Nodes, free_address
 from tools.live.procs import START_S, free_ports
 from tools.live.warm import LIMITS
@@ -132,7 +134,7 @@ def test_a_founder_that_has_left_joins_again_under_its_name_with_a_new_disk(node
     change(nodes, ChangeKind.LEAVE, "n3")
     assert nodes.processes["n3"].wait(START_S) == 0
     assert nodes.start("n3").wait(START_S) == 1
-    assert "never returns" in nodes.log("n3").splitlines()[-1]
+    assert says(nodes.log("n3").splitlines()[-1], NODE_REMOVED)
 
     nodes.start("n3", "--bootstrap", nodes.bootstrap, disk="second")
     change(nodes, ChangeKind.JOIN, "n3")

@@ -11,6 +11,7 @@ from random import Random
 from unittest.mock import patch
 
 from kvnode import config
+from kvnode.protocol.events import SLOW_SUBSCRIBERS_CLOSED
 from tests.conftest import eventually
 from tests.harness.fronts.redis_server import pack_command
 from tests.harness.shell.served import ServedNode
@@ -61,7 +62,8 @@ def test_beyond_the_total_the_subscribers_that_are_furthest_behind_go(monkeypatc
             assert sum(guest.unsent for guest in node.doors.guests.values()) <= 3_000_000
 
         assert node.read(modest, b"end\r\n").endswith(PAYLOAD[:300_000] + b"end\r\n")
-        assert "clients left 2 MB unread: disconnected" in node.doors.warnings[0][1]
+        declared, fields = node.doors.warnings[0]
+        assert declared is SLOW_SUBSCRIBERS_CLOSED and ("limit_mb", 2) in fields
 
 
 def test_a_port_rests_while_the_process_has_no_descriptor() -> None:

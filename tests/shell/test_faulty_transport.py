@@ -15,12 +15,14 @@ from hypothesis import strategies as st
 from kvnode import config
 from kvnode.core.state.local import Local
 from kvnode.protocol import messages as m
+from kvnode.protocol.events import FAULT_EXPIRED
 from kvnode.protocol.faults import Fault
 from kvnode.protocol.types import Address, NodeId
 from kvnode.shell.faults import Faults
 from kvnode.shell.faulty import FaultyTransport, Injector
 from kvnode.shell.transport import Received, Transport
 from tests.harness.core.hand import CLIENT, N1, N2, N3, Hand
+from tests.harness.events import emitted
 
 WALL = 1_790_000_000_000
 LAWS = settings(max_examples=40, deadline=None, print_blob=True)
@@ -215,8 +217,8 @@ def test_the_loop_holds_the_real_ones_before_and_after() -> None:
     switch.turn(2_000.0)
 
     assert (switch.active, switch.skew_ms, switch.faults) == (False, 0, ())
-    assert [event.text for event in local.events.after(0)] == [
-        "d delay is over",
-        "s skew is over",
-        "t skew is over",
+    assert emitted(local, FAULT_EXPIRED) == [
+        {"id": "d", "fault": "delay"},
+        {"id": "s", "fault": "skew"},
+        {"id": "t", "fault": "skew"},
     ]

@@ -57,7 +57,7 @@ def test_kvctl_shows_a_table_and_a_backup_carries_it_with_its_index(kvctl, tmp_p
     db, item = client(started["dynamodb"]), typed(pk="é" * 1_000, sk=-5, n=7, text="x" * 300_000)
     db.create_table(**definition("things", "pk:S sk:N", index("byN", "n:N")), **SETTINGS)
     assert kvctl("tables").text.split()[-1] == ",".join(sorted(SETTINGS))
-    assert f"not enforced: {', '.join(sorted(SETTINGS))}" in kvctl("events").text
+    assert ", ".join(sorted(SETTINGS)) in kvctl("events", "--kind", "table").text
     db.put_item(TableName="things", Item=item)
     named = "--table", "things", "--", "é" * 1_000
     assert kvctl("tables").text.split()[:3] == ["things", "pk:S,sk:N", "byN"]

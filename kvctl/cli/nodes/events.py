@@ -73,7 +73,7 @@ def events(
     if back is not None:
         found = _with_stored(ctl, found, wanted)
     if not follow:
-        return ctl.show(events_view(found, limit))
+        return ctl.show(events_view(found, limit, ctl.form))
     return _follow(ctl, found, wanted, seconds(every), limit)
 
 
@@ -127,11 +127,12 @@ def _follow(
                 print(to_json({**event_json(event), "schema": schema("events")}))
         elif ctl.form not in TABULAR:
             if found[last]:
-                ctl.show(events_view(found[last]))
+                ctl.show(events_view(found[last], form=ctl.form))
         else:
             for one in happenings(found)[last]:
                 if any(one.at_ms - told.get(fact, 0) > SAME_MS for fact in one.facts):
-                    write_rows(columns, [happening_row(one)], ctl.form, sys.stdout, header=False)
+                    row = happening_row(one, ctl.form)
+                    write_rows(columns, [row], ctl.form, sys.stdout, header=False)
                 told |= dict.fromkeys(one.facts, one.at_ms)
         sys.stdout.flush()
         time.sleep(pause_s)

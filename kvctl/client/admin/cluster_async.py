@@ -19,6 +19,7 @@ from kvnode import config
 from kvnode.protocol import requests as m
 from kvnode.protocol.authors import Author
 from kvnode.protocol.history import AskHistory
+from kvnode.protocol.legacy.events import upgraded
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NodeId
 
@@ -199,7 +200,7 @@ class AsyncAdmin:
         if refusals and len(refusals) == len(told):
             raise refusals[0]
         events = [
-            e
+            upgraded(e)
             for outcome in told.values()
             if isinstance(outcome, m.EventList)
             for e in outcome.events

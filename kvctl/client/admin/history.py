@@ -15,6 +15,7 @@ from kvctl.client.call import Outcome
 from kvctl.client.errors import Refused
 from kvnode.protocol.activity import SlowRequest
 from kvnode.protocol.history import HistoryRows, Record, unpack_record
+from kvnode.protocol.legacy.events import upgraded
 from kvnode.protocol.measurements import ClientFigures, NodeSample, Start
 from kvnode.protocol.requests import Event, Welcome
 from kvnode.protocol.types import NodeId
@@ -71,7 +72,7 @@ def node_history(rows: HistoryRows) -> NodeHistory:
     """Decode the answer of one node."""
     samples = _samples(rows.samples)
     starts = _records(rows.starts, Start)
-    events = _records(rows.events, Event)
+    events = tuple(map(upgraded, _records(rows.events, Event)))
     slow = _records(rows.slow, SlowRequest)
     sent = sum(map(len, (rows.samples, rows.starts, rows.events, rows.slow)))
     damaged = sent - sum(map(len, (samples, starts, events, slow)))

@@ -19,11 +19,13 @@ from pathlib import Path
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kvctl.client.errors import Invalid, Refused
 from kvctl.console.model.sample import Sample
 from kvnode import __version__
 from kvnode.config.textfile import private
+from kvnode.protocol.legacy.events import upgraded, with_frozen_text
 from kvnode.protocol.ring import Ring
 
 VERSION = 1
@@ -91,6 +93,7 @@ class Recorder:
         marks = {fault.id for fault in sample.faults} | {
             fault.id for report in sample.reports if report is not None for fault in report.faults
         }
+        sample = replace(sample, events=tuple(map(with_frozen_text, sample.events)))
         self._write(
             Entry(kind="sample", at_ms=sample.at_ms, marks=tuple(sorted(marks)), sample=sample)
         )
@@ -165,6 +168,8 @@ class Recording:
                 break
         line = _decode(lines[address.line])
         sample = line.sample if line is not None else None
+        if sample is not None:
+            sample = replace(sample, events=tuple(map(upgraded, sample.events)))
         return sample or Sample(
             at_ms=address.at_ms, problem="this sample of the recording cannot be read"
         ), ring

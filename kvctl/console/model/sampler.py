@@ -29,6 +29,7 @@ from kvctl.operate.modes import check_modes
 from kvctl.target import Target
 from kvnode.config import DIFFERENCES_TOLD
 from kvnode.protocol import requests as m
+from kvnode.protocol.legacy.events import upgraded
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import NodeId
@@ -283,7 +284,7 @@ class Poller:
         for node, outcome in outcomes.items():
             if isinstance(outcome, m.EventList):
                 events = [e for e in outcome.events if e.node == node and e.number > after[node]]
-                found += events
+                found += map(upgraded, events)
                 traces += [trace for trace in outcome.traces if trace.node == node]
                 last = max((e.number for e in events), default=after[node])
                 self._told[node] = (reports[node].boot, last)

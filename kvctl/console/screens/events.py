@@ -16,7 +16,7 @@ from kvctl.console.actions import Action
 from kvctl.console.keymap import Key, bindings
 from kvctl.console.model.view import ClusterView, node_list
 from kvctl.console.page import Page
-from kvctl.console.text.events import LEVEL_TONES, event_text
+from kvctl.console.text.events import event_text, event_tone
 from kvctl.console.text.figures import clock
 from kvctl.console.widgets.dialogs import TextDialog, fact_table
 from kvctl.console.widgets.pane import Text
@@ -25,13 +25,14 @@ from kvctl.console.widgets.tones import Line
 from kvctl.facts.happenings import Happening, happening, happenings
 from kvctl.output import show, utc
 from kvctl.render.fields import TableField, TableFields, toned
+from kvnode.protocol.events import kind_label
 from kvnode.protocol.requests import Event
 
 SHOWN_MAX = 1_000
 FIELDS = TableFields[Happening](
     TableField("AT", lambda h: h.at_ms, toned(clock, "dim")),
-    TableField("KIND", lambda h: (h.kind, "accent"), most=12),
-    TableField("EVENT", lambda h: (event_text(h), LEVEL_TONES.get(h.level, "plain")), flex=True),
+    TableField("KIND", lambda h: (kind_label(h.kind), "accent"), most=12),
+    TableField("EVENT", lambda h: (event_text(h), event_tone(h)), flex=True),
     TableField(
         "SEEN BY",
         lambda h: (node_list(h.told_by), "dim"),
@@ -102,7 +103,7 @@ class Events(Page):
             facts = {
                 "at": utc(one.at_ms) or "-",
                 "about": node_list(one.nodes, ", "),
-                "kind": one.kind,
+                "kind": kind_label(one.kind),
                 "level": one.level,
                 "event": one.text,
                 "seen by": node_list(one.told_by, ", "),

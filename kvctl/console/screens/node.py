@@ -102,7 +102,12 @@ def glance(pane: Pane, board: Board, node: str) -> None:
 def events_about(node: str, events: Sequence[Event]) -> list[Event]:
     """Return the events that a node reported, and those that name it."""
     named = re.compile(rf"(?<![\w-]){re.escape(node)}(?![\w-])")
-    return [event for event in events if event.node == node or named.search(event.text)]
+    return [
+        event
+        for event in events
+        if event.node == node
+        or any(isinstance(value, str) and named.search(value) for _, value in event.pairs)
+    ]
 
 
 def tail(path: Path) -> list[str]:

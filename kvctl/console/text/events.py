@@ -8,14 +8,15 @@ the nodes that noticed the fact; the newest line is at the bottom. Never: folds 
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 
 from kvctl.console.model.view import fault_name, node_list
 from kvctl.console.text.figures import clock
 from kvctl.console.widgets.tones import Line
-from kvctl.facts.happenings import ERROR, REPAIRED, WARNING, Happening, happening, happenings
-from kvctl.output import tally
+from kvctl.facts.happenings import Happening, happening, happenings
+from kvctl.facts.health import DOWN
+from kvnode.protocol.events import PARTITION_REPAIRED, kind_label, type_of
+from kvnode.protocol.eventtype import ERROR, WARNING, render
 from kvnode.protocol.requests import Event
 
 READ_MAX = 400
@@ -23,16 +24,21 @@ READ_MAX = 400
 KIND = 9
 """The width of the column of kinds."""
 LEVEL_TONES = {ERROR: "bad", WARNING: "warn"}
-FAULT = re.compile(r"(\S+) (\S+) (is (?:in force|over|healed).*)")
 
 
 def event_text(fact: Happening) -> str:
     """The text of a fact for people. A repair begins with its result, since its end may be cut off."""
-    if fact.kind == "fault" and (match := FAULT.fullmatch(fact.text)):
-        return f"{match[1]} {fault_name(match[2])} {match[3]}"
-    if fact.kind == "repair" and (match := REPAIRED.match(fact.text)):
-        return f"repaired {tally(int(match[2]), 'key')} in {fact.text.partition(':')[0]}"
+    declared, fields = type_of(fact.event), fact.event.fields
+    if declared is not None and "fault" in declared.fields:
+        return render(declared.sentence, fields | {"fault": fault_name(fields["fault"])})
+    if declared is PARTITION_REPAIRED and fact.count == 1:
+        return render("repaired {repaired:key} in partition {partition} with {node}", fields)
     return fact.text
+
+
+def event_tone(fact: Happening) -> str:
+    """The tone of a fact's level. A node that is down has the tone that it has on all screens."""
+    return "bad" if fact.state == DOWN else LEVEL_TONES.get(fact.level, "plain")
 
 
 def event_lines(events: Sequence[Event], room: int) -> list[Line]:
@@ -48,10 +54,10 @@ def event_line(event: Event) -> Line:
 def _line(one: Happening) -> Line:
     told_by = node_list(one.told_by)
     # What `kvctl` did it has not seen, and who lost whom in a split is in the text.
-    known = one.told_by == ("kvctl",) or one.text.startswith(f"{told_by} ")
+    known = one.told_by == ("kvctl",) or one.of_split
     return (
         (f"{clock(one.at_ms)} ", "dim"),
-        (f"{one.kind:<{KIND}.{KIND}} ", "accent"),
-        (event_text(one), LEVEL_TONES.get(one.level, "plain")),
+        (f"{kind_label(one.kind):<{KIND}.{KIND}} ", "accent"),
+        (event_text(one), event_tone(one)),
         ("" if known else f"  {'seen by ' if one.about else ''}{told_by}", "dim"),
     )

@@ -17,6 +17,7 @@ from kvctl.console.text.figures import clock, count, rate, share, took
 from kvctl.console.text.summary import Summary, thinned
 from kvctl.facts.health import span
 from kvctl.output import show, utc
+from kvnode.protocol.events import kind_label
 
 WIDTH, HEIGHT, LEFT, RIGHT, TOP, BOTTOM = 1000, 170, 62, 12, 22, 20
 INNER = HEIGHT - TOP - BOTTOM
@@ -149,7 +150,12 @@ def _nodes(found: Summary) -> str:
 
 def _events(found: Summary) -> str:
     rows = [
-        (clock(e.wall_ms), _text(e.node), _text(e.kind), f"<code>{_text(e.text)}</code>")
+        (
+            clock(e.wall_ms),
+            _text(e.node),
+            _text(kind_label(e.kind)),
+            f"<code>{_text(e.text)}</code>",
+        )
         for e in found.events
     ]
     return _table(("at", "node", "kind", "event"), rows) if rows else "<p>No events.</p>"

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import re
-
 from kvctl.facts.diagnosis.timeline import Episode, Timeline
 from kvctl.facts.diagnosis.wording import clock
 from kvctl.facts.evidence import Evidence
 from kvctl.output import show
+from kvnode.protocol import events
 
 LEAD_MS = 10_000
 COMMANDS_SHOWN = 2
-CARRIED_OUT = re.compile(r" sent .*: done(, [^:]*)?$")
+CARRIED_OUT = (events.COMMAND_DONE, events.COMMAND_DELETED)
 """Other audit events tell of logins, and of commands that have only begun or were refused."""
 
 
@@ -23,8 +22,7 @@ def preceding_commands(timeline: Timeline, episode: Episode) -> list[Evidence]:
         (event.wall_ms, event.text)
         for node in timeline.history.nodes.values()
         for event in node.events
-        if event.kind == "audit" and since_ms <= event.wall_ms <= until_ms
-        if CARRIED_OUT.search(event.text)
+        if since_ms <= event.wall_ms <= until_ms and events.type_of(event) in CARRIED_OUT
     }
     return [
         Evidence(f"at {clock(wall_ms, timeline.now_ms)}, {show(text)}")

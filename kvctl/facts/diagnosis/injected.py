@@ -6,7 +6,6 @@ beginning to its end. Never: drops a finding.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
@@ -17,6 +16,7 @@ from kvctl.facts.diagnosis.timeline import EPISODE_GAP_MS
 from kvctl.facts.evidence import Evidence
 from kvctl.facts.rules import Finding
 from kvctl.output import show, suggest
+from kvnode.protocol import events
 from kvnode.protocol import faults as kinds
 
 SLACK_MS = 6_000
@@ -39,7 +39,6 @@ CAUSES = {
 """A rule and the variant of its finding -> the kinds of faults that cause it."""
 ONE_NODE_SUFFICES = ("bad link", "failed check")
 """These findings also name the peers of the node that has the fault."""
-_EVENT = re.compile(r"(\S+) (\S+) is (?:(in force) for \S+ s|healed|over)")
 
 
 class Injection(Struct, frozen=True, kw_only=True):
@@ -62,9 +61,10 @@ def ended_injections(history: ClusterHistory) -> list[Injection]:
         begun: dict[tuple[str, str], int] = {}
         ended: dict[tuple[str, str], int] = {}
         for event in kept.events:
-            if event.kind == "fault" and (match := _EVENT.fullmatch(event.text)):
-                times = begun if match[3] else ended
-                times.setdefault((match[1], match[2]), event.wall_ms)
+            declared = events.type_of(event)
+            if declared in (events.FAULT_STARTED, events.FAULT_HEALED, events.FAULT_EXPIRED):
+                times = begun if declared is events.FAULT_STARTED else ended
+                times.setdefault((event.fields["id"], event.fields["fault"]), event.wall_ms)
         for fault_id, kind in begun | ended:
             since_ms = begun.get((fault_id, kind), 0)  # 0: before this history
             restart_ms = next((s.wall_ms for s in kept.starts if s.wall_ms > since_ms), None)

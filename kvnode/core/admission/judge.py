@@ -27,7 +27,9 @@ from kvnode.core.state.dispatch import Handler
 from kvnode.core.state.local import Local
 from kvnode.core.topology.speakers import name_of
 from kvnode.core.values.consensus import highest_promise
+from kvnode.protocol import events
 from kvnode.protocol import messages as m
+from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.reports import Nonsense
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NO_BALLOT, Address, Ballot, NodeId
@@ -68,20 +70,29 @@ class Judge:
     # ---- what becomes of nonsense ----------------------------------------------------------
 
     def drop(self, sender: Address, what: str, why: str) -> None:
-        """Count a message that was not acted on. Tell of the first one, and then from time to time."""
+        """Count a message that is invalid."""
+        name = sender if isinstance(sender, str) else ""
+        event = events.MESSAGE_INVALID(sender=name or "a client", message=what, reason=why)
+        self._count(name, f"{what}: {why}", event)
+
+    def drop_for_bug(self, sender: Address, what: str, report: str) -> None:
+        """Count a message whose handler raised an exception."""
+        name = sender if isinstance(sender, str) else ""
+        event = events.MESSAGE_HIT_BUG(sender=name or "a client", message=what, report=report)
+        self._count(name, f"{what}: a bug in kvnode, {report}", event)
+
+    def _count(self, sender: str, problem: str, event: Occurrence) -> None:
+        """Emit the event for the first such message, and then from time to time."""
         local = self._local
         local.counters["nonsense"] += 1
-        of = (
-            NodeId(sender if isinstance(sender, str) else ""),
-            f"{what}: {why}"[: config.TEXT_CHARS_MAX],
-        )
+        of = NodeId(sender), problem[: config.TEXT_CHARS_MAX]
         known = self._told.get(of)
         if known is None and len(self._told) >= config.NONSENSE_MAX:
             del self._told[min(self._told, key=lambda one: self._told[one].last_ms)]
         count = known.count + 1 if known is not None else 1
         self._told[of] = Nonsense(of[0], of[1], count, local.wall)
         if known is None or local.wall - known.last_ms >= config.NONSENSE_TOLD_MS:
-            local.event("nonsense", f"dropped a message from {of[0] or 'a client'}: {of[1]}")
+            local.event(event)
 
     def told(self) -> tuple[Nonsense, ...]:
         """What was dropped lately, by sender and reason."""

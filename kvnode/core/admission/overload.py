@@ -27,6 +27,7 @@ from typing import Any, Protocol
 from kvnode import config
 from kvnode.core.requests.writer import Writer
 from kvnode.core.state.local import Local
+from kvnode.protocol import events
 from kvnode.protocol.messages import Error, Failed, Get, Put
 from kvnode.protocol.requests import TOO_BUSY
 from kvnode.protocol.transactions import ENDINGS
@@ -87,14 +88,11 @@ class Overload:
             self._room = max(config.PENDING_MIN, min(before, in_flight) * 3 // 4)
             if before == config.PENDING_MAX:
                 waited = round(local.now - local.waiting_since)
-                local.event(
-                    "overloaded",
-                    f"overloaded: requests queue for {waited} ms; refusing the excess",
-                )
+                local.event(events.OVERLOADED(ms=waited))
         else:
             self._room = min(config.PENDING_MAX, before * 3 // 2)
             if self._room == config.PENDING_MAX > before:
-                local.event("relieved", "accepting all requests again")
+                local.event(events.OVERLOAD_ENDED())
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""

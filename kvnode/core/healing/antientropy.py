@@ -52,6 +52,7 @@ from kvnode.core.state.room import record_fits
 from kvnode.core.values.hashtree import FAN_OUT, Span, span_of
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held
+from kvnode.protocol import events
 from kvnode.protocol.messages import (
     CompareKeys,
     CompareTree,
@@ -433,10 +434,13 @@ class AntiEntropy:
         self.totals.exchanges += 1
         if exchange.keys_repaired:
             self._local.event(
-                "repair",
-                f"partition {exchange.partition} with {exchange.peer}: {exchange.keys_repaired} of "
-                f"{exchange.keys_compared} keys compared differed, {exchange.bytes_sent} bytes "
-                f"sent",
+                events.PARTITION_REPAIRED(
+                    partition=exchange.partition,
+                    node=exchange.peer,
+                    repaired=exchange.keys_repaired,
+                    compared=exchange.keys_compared,
+                    sent=exchange.bytes_sent,
+                )
             )
         self._record(exchange, "")
         self.note(
@@ -456,7 +460,7 @@ class AntiEntropy:
         self.totals.failed += 1
         partition, peer = exchange.partition, exchange.peer
         self._local.event(
-            "repair", f"partition {partition} with {peer} given up at {exchange.step}: {why}"
+            events.REPAIR_ABORTED(partition=partition, node=peer, step=exchange.step, reason=why)
         )
         if exchange.tracer.branches:  # else nothing was compared
             self._record(exchange, why)

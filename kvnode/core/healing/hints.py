@@ -31,6 +31,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.values.store import Hint, Unreadable
 from kvnode.core.values.versions import NO_ACTOR, Held, merge_held
+from kvnode.protocol import events
 from kvnode.protocol.backup.restores import UNFINISHED
 from kvnode.protocol.messages import (
     DeliverHints,
@@ -128,10 +129,7 @@ class Hints:
             self.kept.drop(owner, key)
             self.miss(local.routes.partition(key), owner)
         if old:
-            text = "their keys may have been deleted since"
-            local.event(
-                "hints", f"{len(old)} hints from an old copy of this disk are discarded: {text}"
-            )
+            local.event(events.HINTS_OUTDATED(hints=len(old)))
 
     def _tell_of_lost(self) -> None:
         """Report damaged hints. If their writes are anywhere, they are on the other owners, and
@@ -142,9 +140,7 @@ class Hints:
             if owner in routes.holders(routes.partition(key)):
                 self.miss(routes.partition(key), owner)
         owners = ", ".join(sorted({owner for owner, _ in lost}))
-        self._local.event(
-            "hints", f"{len(lost)} hints for {owners} were damaged on this disk, and are dropped"
-        )
+        self._local.event(events.HINTS_DAMAGED(hints=len(lost), owners=owners))
         lost.clear()
 
     def record(self, key: bytes) -> Held | None:
@@ -244,10 +240,7 @@ class Hints:
             return self._spread(sent.owner, sent.key, sent.to)
         self._arrived(sent)
         if not kept.hints:
-            self._local.event(
-                "hints",
-                f"all hints for {sent.owner} are delivered, {kept.delivered} since the boot",
-            )
+            self._local.event(events.HINTS_DELIVERED(node=sent.owner, hints=kept.delivered))
         return None
 
     def _spread(self, owner: NodeId, key: bytes, other: NodeId) -> None:
@@ -491,9 +484,7 @@ class Hints:
             self.kept.drop(NodeId(ask.owner), key)
             self.miss(self._local.routes.partition(key), NodeId(ask.owner))
         if keys:
-            self._local.event(
-                "hints", f"{len(keys)} hints for {ask.owner} were dropped by an operator"
-            )
+            self._local.event(events.HINTS_DROPPED(hints=len(keys), node=ask.owner))
         self._outbox.ack(client, Done(ask.rid, len(keys)))
 
     def on_throttle(self, client: Address, ask: ThrottleHints) -> None:

@@ -25,6 +25,7 @@ from kvnode.core.healing.exchange import Pair, Totals
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import Handled, from_client
 from kvnode.core.state.local import Local
+from kvnode.protocol import events
 from kvnode.protocol.messages import Done, ExchangeView, PauseRepair, RepairView, RunRepair
 from kvnode.protocol.ring import Partition
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
@@ -128,9 +129,7 @@ class Schedule:
     def on_pause(self, client: Address, ask: PauseRepair) -> None:
         """An operator pauses or resumes exchanges."""
         self.paused = ask.paused
-        self._local.event(
-            "repair", "paused by an operator" if ask.paused else "resumed by an operator"
-        )
+        self._local.event(events.REPAIR_PAUSED() if ask.paused else events.REPAIR_RESUMED())
         self._local.outbox.send(client, Done(ask.rid, len(self._queue)))
 
     def on_busy(self, pair: Pair) -> None:

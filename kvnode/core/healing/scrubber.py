@@ -26,6 +26,7 @@ from kvnode.core.values.hashtree import LEAVES, SLOT_LEAVES, Span, leaf_hash
 from kvnode.core.values.leafsets import LeafSet, each_leaf, leaf_set
 from kvnode.core.values.store import Unreadable, is_hole
 from kvnode.core.values.versions import Held
+from kvnode.protocol import events
 from kvnode.protocol.reports import DamageView
 from kvnode.protocol.requests import Done, RunScrub
 from kvnode.protocol.types import Address, Millis, NodeId
@@ -138,8 +139,10 @@ class Scrubber:
         health = self._health
         if self._told != (health.damage, health.waits):
             self._told = health.damage, health.waits
-            text = f"the table is damaged ({health.damage}); rebuilding it from its intact rows"
-            self._local.event("damage", health.waits or text)
+            if health.waits:
+                self._local.event(events.REBUILD_WAITS(reason=health.waits))
+            else:
+                self._local.event(events.TABLE_DAMAGED(reason=health.damage))
 
     def _walk(self, now: Millis) -> None:
         store, start = self._local.store, self._pass.leaf
@@ -203,9 +206,7 @@ class Scrubber:
         if damaged or leaf in self._damaged:
             self._track(leaf, frozenset(damaged))
         if not rows.damaged() and leaf_hash(rows.entries()) != local.store.tree.hash(Span(leaf, 1)):
-            local.event(
-                "scrub", f"checksum mismatch in key range {leaf}: rows are missing or outdated"
-            )
+            local.event(events.RANGE_MISMATCH(leaf=leaf))
             local.counters["leaves_mended"] += 1
             self._lose(leaf_set([leaf]))
             local.store.mend_leaf(leaf)
@@ -224,7 +225,7 @@ class Scrubber:
             local.damage.forget()
             self._save()
             if repaired:
-                local.event("repaired", "every damaged key of this node is repaired")
+                local.event(events.KEYS_REPAIRED())
 
     def _save(self) -> None:
         outbox = self._local.outbox

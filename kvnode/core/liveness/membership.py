@@ -40,6 +40,7 @@ from kvnode.core.liveness.rest import Rest
 from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
+from kvnode.protocol import events
 from kvnode.protocol.messages import Alive, Beat, Gossip, PeerView, Suspicion
 from kvnode.protocol.requests import HEDGING_PROTOCOL
 from kvnode.protocol.ring import majority
@@ -280,8 +281,14 @@ class Membership:
             # believed about whom it suspects.
             alive = msgspec.structs.replace(alive, suspects=known.suspects)
         if known.incarnation and alive.incarnation != known.incarnation:
-            by = f" (told by {sender})" if relayed else ""
-            local.event("incarnation", f"{node} began incarnation {alive.incarnation}{by}")
+            if relayed:
+                local.event(
+                    events.PEER_RESTART_RELAYED(
+                        node=node, incarnation=alive.incarnation, source=sender
+                    )
+                )
+            else:
+                local.event(events.PEER_RESTARTED(node=node, incarnation=alive.incarnation))
             seen.set_by = None
             self._next_beat = 0.0  # it needs this node's clock before it judges a time to live
         seen.alive = alive
@@ -318,9 +325,7 @@ class Membership:
             return self._local.ignore("gossip_of_a_leap")
         if (alive.incarnation, alive.heartbeat) > (me.incarnation, me.heartbeat):
             self._me = Alive(me.node, alive.incarnation + 1, 0, me.suspects)
-            self._local.event(
-                "incarnation", f"peers remember incarnation {alive.incarnation}: now one more"
-            )
+            self._local.event(events.INCARNATION_RAISED(incarnation=alive.incarnation))
             self._next_beat = 0.0
         return None
 
@@ -374,10 +379,7 @@ class Membership:
             for seen in self._seen.values():
                 seen.arrivals.forgive(passed)
         if stalled:
-            self._local.event(
-                "stall",
-                f"this process did not run for {passed:.0f} ms: it was paused, or the machine was busy",
-            )
+            self._local.event(events.PROCESS_STALLED(ms=round(passed)))
 
     def _notice_silence(self) -> None:
         """Tell of members that have just fallen silent, if there is anybody to stand in for them."""
@@ -425,18 +427,14 @@ class Membership:
                 self._accuse(node, local.me, suspicion)
                 if node not in local.peers.suspected:
                     local.peers.suspect(node)
-                    local.event(
-                        "suspect", f"{node} has been silent for {now - seen.arrivals.last:.0f} ms"
-                    )
+                    local.event(events.PEER_SILENT(node=node, ms=round(now - seen.arrivals.last)))
         self._look_at_clocks()
         me = self._me
         oldest = self._oldest_hint()
         if oldest:
             self._kept.note(oldest, now)
         if (full := bool(local.store.fullness)) != me.disk_full:
-            local.event(
-                "disk", "the disk is full; refusing new data" if full else "the disk has room again"
-            )
+            local.event(events.DISK_FULL() if full else events.DISK_HAS_ROOM())
         self._me = Alive(
             node=me.node,
             incarnation=me.incarnation,
@@ -529,7 +527,9 @@ class Membership:
         )
         why = f"this node's clock is {off}: correct the system time" if wrong else ""
         if local.standing.refuse("clock", why):
-            local.event("clock", why or "this node's clock agrees with its peers' again")
+            direction = events.CLOCK_AHEAD if ahead_ms > 0 else events.CLOCK_BEHIND
+            skew = direction(seconds=abs(ahead_ms) // 1000)
+            local.event(skew if wrong else events.CLOCK_AGREES())
 
     # ---- verdicts --------------------------------------------------------------------------
 
@@ -589,6 +589,10 @@ class Membership:
                 if now - seen.since < config.FLAP_FORGET_MS
                 else 1
             )
-        by = f" (suspected by {', '.join(sorted(against))})" if against else ""
-        self._local.event("liveness", f"{node}: {seen.state} -> {state}{by}")
+        if state == UP:
+            self._local.event(events.PEER_UP(node=node, before=seen.state))
+        else:
+            verdict = events.PEER_DOWN if state == DOWN else events.PEER_SUSPECTED
+            reporters = ", ".join(sorted(against))
+            self._local.event(verdict(node=node, before=seen.state, reporters=reporters))
         seen.state, seen.since = state, now

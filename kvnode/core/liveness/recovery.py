@@ -26,6 +26,7 @@ import msgspec
 from kvnode import config
 from kvnode.core.state.local import Local
 from kvnode.core.values.store import CUT, CUT_KNOWN
+from kvnode.protocol import events
 from kvnode.protocol.types import Millis, NodeId, WallMillis
 
 RECOVERING = "recovering"
@@ -263,9 +264,7 @@ class Recovery:
             self._save()
             self._on_sure()
             if not self.partitions:
-                self._local.event(
-                    "recovered", "this node counts for quorum reads in all its partitions"
-                )
+                self._local.event(events.READS_READY())
 
     def _save(self) -> None:
         lacking = self.partitions - self._held
@@ -293,11 +292,7 @@ class Recovery:
             self._shrink()
         if now >= self._next_note:
             if self._cut and not self._next_note:
-                text = (
-                    "unclean shutdown with a durability weaker than fsync: this node may have "
-                    "lost recent writes"
-                )
-                local.event("amnesia", text)
+                local.event(events.UNCLEAN_SHUTDOWN())
             self._next_note = now + config.ALIVE_NOTE_MS
             self._outbox.note(STEADY, str(local.steady).encode())
             if self.partitions == self._held:

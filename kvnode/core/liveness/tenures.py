@@ -37,6 +37,7 @@ from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.witnesses import Witnesses
 from kvnode.core.values.store import CUT, CUT_KNOWN
+from kvnode.protocol import events
 from kvnode.protocol.liveness import AskDisk, DiskRemembered, Tenure
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import Millis, NodeId
@@ -314,11 +315,10 @@ class Tenures:
             self._stand_aside("")
             # Nobody agrees. If tombstones had been reaped, all other owners would remember this
             # member for as long.
-        what = "is new" if self._new else f"is an old copy that lacks {missed // 1000} s"
-        local.event(
-            "amnesia",
-            f"the data directory of {local.me} {what}, according to {sender}; recovering from replicas",
-        )
+        if self._new:
+            local.event(events.DISK_NEW(node=local.me, source=sender))
+        else:
+            local.event(events.DISK_OUTDATED(node=local.me, seconds=missed // 1000, source=sender))
         if not (self._new or self._cut):
             local.caches.set_restored(restored=True)
         self._believed.add(sender)

@@ -10,7 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 
 from kvnode import config
+from kvnode.protocol import events
 from kvnode.protocol.activity import ClientLabel
+from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.reports import UnsupportedView
 from kvnode.protocol.transactions import Transact
 from kvnode.protocol.types import Address, WallMillis
@@ -23,7 +25,7 @@ class UnsupportedCommands:
         self,
         wall: Callable[[], WallMillis],
         label_of: Callable[[Address, int], ClientLabel],
-        event: Callable[[str, str], None],
+        event: Callable[[Occurrence], None],
     ) -> None:
         self._wall = wall
         self._label_of = label_of
@@ -46,8 +48,7 @@ class UnsupportedCommands:
         self._logged = {name: at for name, at in self._logged.items() if at > since}
         if command not in self._logged and len(self._logged) < config.UNSUPPORTED_KEPT:
             self._logged[command] = wall
-            text = f"{command} is not supported: refused for {sender}, {count} so far"
-            self._event("unsupported", text)
+            self._event(events.COMMAND_UNSUPPORTED(command=command, client=sender, count=count))
 
     def note_scripts(
         self, requests: Sequence[tuple[Address, Transact]], calls: Iterable[tuple[int, str]]

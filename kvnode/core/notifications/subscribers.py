@@ -14,6 +14,7 @@ from kvnode.core.notifications.leases import Leases
 from kvnode.core.notifications.replies import Refusal, refuse, to_door, unavailable
 from kvnode.core.notifications.topics import TopicIndex
 from kvnode.core.state.local import Local
+from kvnode.protocol import events
 from kvnode.protocol.messages import Error
 from kvnode.protocol.notifications import (
     CountSubscribers,
@@ -127,8 +128,9 @@ class Subscribers:
             to_door(self._local, client, Gap())
         if clients:
             self._local.counters["subscribers_disconnected"] += len(clients)
-            who = "1 subscriber" if len(clients) == 1 else f"{len(clients)} subscribers"
-            self._local.event("pubsub", f"disconnected {who} that may have missed messages: {why}")
+            self._local.event(
+                events.SUBSCRIBERS_MISSED_MESSAGES(subscribers=len(clients), reason=why)
+            )
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""

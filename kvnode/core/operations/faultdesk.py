@@ -13,6 +13,7 @@ from typing import Protocol, assert_never
 from kvnode import config
 from kvnode.core.state.dispatch import Handled, from_client
 from kvnode.core.state.local import Local
+from kvnode.protocol import events
 from kvnode.protocol.faults import (
     Fault,
     FaultList,
@@ -87,7 +88,7 @@ class FaultDesk:
                 healed = tuple(f for f in breakable.faults if wanted in ("", f.id))
                 for fault in healed:
                     breakable.end(fault, local.now)
-                    local.event("fault", f"{fault.id} {fault.kind} is healed")
+                    local.event(events.FAULT_HEALED(id=fault.id, fault=fault.kind))
                 self._changed()
                 local.outbox.send(client, FaultList(rid, healed))
             case _:
@@ -107,7 +108,9 @@ class FaultDesk:
             return self._refuse(client, order, Error.INVALID, problem, "kvctl fault ls")
         fault = breakable.begin(fault, order.for_ms, local.now, local.wall)
         self._changed()
-        local.event("fault", f"{fault.id} {fault.kind} is in force for {order.for_ms / 1000:g} s")
+        local.event(
+            events.FAULT_STARTED(id=fault.id, fault=fault.kind, seconds=order.for_ms / 1000)
+        )
         return local.outbox.send(client, FaultList(order.rid, (fault,)))
 
     def _refuse(

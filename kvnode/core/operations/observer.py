@@ -23,6 +23,7 @@ from kvnode.core.values.versions import digest_of
 from kvnode.protocol.activity import AskActivity, AskHotKeys
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.history import AskHistory, HistoryRows, Probe, ProbeReply
+from kvnode.protocol.legacy.events import with_frozen_text
 from kvnode.protocol.messages import (
     ClusterReport,
     Error,
@@ -317,7 +318,8 @@ class Observer:
         traces = log.traces_after(ask.after) if ask.traces else ()
         if ask.traces_of is not None:
             traces = log.traces_of(ask.traces_of)
-        self._local.outbox.send(client, EventList(ask.rid, log.after(ask.after), traces))
+        events = tuple(map(with_frozen_text, log.after(ask.after)))
+        self._local.outbox.send(client, EventList(ask.rid, events, traces))
 
     def on_tick(self, now: Millis) -> None:
         """Let old latencies go."""

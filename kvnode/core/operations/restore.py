@@ -31,6 +31,7 @@ from kvnode.core.values.consensus import HEAD_BYTES, Register, encode_register
 from kvnode.core.values.restored import restored_ballot, restored_rows
 from kvnode.core.values.rowfile import FileRows, decode_rows, encode_rows
 from kvnode.core.values.store import Unreadable
+from kvnode.protocol import events
 from kvnode.protocol.backup.restores import (
     UNFINISHED,
     UNNAMED_RESTORE,
@@ -142,7 +143,7 @@ class Restorer:
             self._local.paged_keys.note_groups()
         self._run = None
         self._note(progress)
-        self._local.event("backup", f"a restore begins at block {progress.blocks}")
+        self._local.event(events.RESTORE_STARTED(block=progress.blocks))
         return self._outbox.ack(client, Done(ask.rid, 0))
 
     def on_block(self, client: ClientId, ask: RestoreRows | RestoreBlock) -> None:
@@ -246,7 +247,7 @@ class Restorer:
         if progress is not None and progress.stamp == ask.stamp and not progress.finished:
             self._run = None
             self._note(replace(progress, finished=True))
-            self._local.event("backup", f"a restore has ended after {progress.blocks} blocks")
+            self._local.event(events.RESTORE_FINISHED(blocks=progress.blocks))
         self._outbox.ack(client, Done(ask.rid, 0))
 
     def learn(self, restores: list[RestoreProgress], conclusive: bool) -> None:
@@ -265,7 +266,7 @@ class Restorer:
                 latest = replace(latest, finished=True)
         if own is None or _supersedes(latest, own):
             if not (latest.finished or self._local.standing.restoring):
-                self._local.event("backup", "a restore is not finished: this node refuses clients")
+                self._local.event(events.RESTORE_UNFINISHED())
             self._run = None
             self._note(replace(latest, epoch=0, blocks=0))
 

@@ -27,6 +27,7 @@ from kvnode.core.state.outbox import Turn
 from kvnode.core.values.consensus import HEAD_BYTES, LOCKED, decode_register
 from kvnode.core.values.scratch import ScratchFailed
 from kvnode.core.values.store import Hint, Unreadable
+from kvnode.protocol import events
 from kvnode.protocol.annotations import Annotations
 from kvnode.protocol.backup.snapshots import (
     NoteBackup,
@@ -308,7 +309,7 @@ class OpenSnapshots:
     def _drop(self, number: int, why: str) -> str:
         self._close(number)
         self._dropped = dict([*self._dropped.items(), (number, why)][-config.SNAPSHOT_TRIES :])
-        self._local.event("backup", f"a snapshot for a backup is dropped: {why}")
+        self._local.event(events.SNAPSHOT_DROPPED(reason=why))
         return why
 
     def _refuse(self, client: ClientId, rid: int, why: str) -> None:

@@ -31,6 +31,7 @@ from kvnode.core.values.consensus import (
     unpack_ballot,
 )
 from kvnode.core.values.witnesses import merged
+from kvnode.protocol import events
 from kvnode.protocol.consensus import KeyVote, RegisterRead
 from kvnode.protocol.messages import Answer, Error, Failed, Get, Got, Put, Story, Written
 from kvnode.protocol.types import (
@@ -163,7 +164,7 @@ class Round(Struct, gc=False):
         if not self.again_at and local.now - self.asked > (self.deadline - self.started) / 4:
             for node in self.poll.waiting:
                 if node != local.me and local.peers.timed_out(node, self.asked, local.now):
-                    local.event("avoided", f"{node} did not answer in time")
+                    local.event(events.PEER_TIMED_OUT(node=node))
         error = Error.INDETERMINATE if isinstance(self.ask, Get) else Error.UNAVAILABLE
         return error, "the deadline passed before a majority of the owners answered"
 

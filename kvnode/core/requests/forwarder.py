@@ -24,6 +24,7 @@ from kvnode.core.requests.rules import anew, overdue, patience_ms
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.local import Local
 from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
+from kvnode.protocol import events
 from kvnode.protocol.authors import Author
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Written, safe_to_retry
 from kvnode.protocol.ranking import HedgeDelay
@@ -393,7 +394,7 @@ class Forwarder:
         owners = list(request.attempts.values())
         for owner in owners:
             if self._local.peers.timed_out(owner, request.sent, now):
-                self._local.event("avoided", f"{owner} did not answer a forwarded request")
+                self._local.event(events.FORWARD_TIMED_OUT(node=owner))
         self._fail(request, Error.INDETERMINATE, f"{', '.join(owners)} did not answer in time")
 
     def _hedge(self, request: Forwarded, now: Millis) -> None:

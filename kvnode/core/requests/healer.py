@@ -30,6 +30,7 @@ from kvnode.core.state.unseen import unseen_bytes
 from kvnode.core.values.damage import LOST_LEAVES
 from kvnode.core.values.store import GONE, Unreadable
 from kvnode.core.values.versions import ABSENT, NEVER, Held, merge_held
+from kvnode.protocol import events
 from kvnode.protocol.messages import (
     Error,
     Failed,
@@ -86,8 +87,7 @@ class Healer:
         if len(self._healing) * unseen_bytes(self._local, key) >= config.BACKGROUND_BYTES_MAX:
             return  # the scrubber comes back to it
         if not self._healing and key not in self._stuck:
-            text = f"key {key_text(key)} fails its checksum; fetching it from replicas"
-            self._local.event("unreadable", text)
+            self._local.event(events.KEY_DAMAGED(key=key_text(key)))
         self._healing.add(key)
         self._open(self._quorum(NOBODY, 0, key, peers, None), 0)
 
@@ -162,9 +162,7 @@ class Healer:
         # A good row in a lost leaf cannot be read either, until this waiver is stored.
         for key in () if self._local.store.fact(LOST_LEAVES) else sorted(self._stuck):
             if self._local.routes.peers[partition(key)] == () and not self._saved(key):
-                self._local.event(
-                    "unreadable", f"an operator accepted the loss of key {key_text(key)}"
-                )
+                self._local.event(events.KEY_WAIVED(key=key_text(key)))
                 self._outbox.erase(key)
         self._stuck.clear()
         return waiting
@@ -251,10 +249,7 @@ class Healer:
         if quorum.held is None:
             if self._saved(quorum.key):
                 return None  # it was written meanwhile, and others may have that from here only
-            self._local.event(
-                "unreadable",
-                f"no replica has key {key_text(quorum.key)}; discarding the damaged copy",
-            )
+            self._local.event(events.KEY_DISCARDED(key=key_text(quorum.key)))
             return self._outbox.erase(quorum.key)
         quorum.volatile = True
         self._local.counters["healed"] += 1

@@ -19,6 +19,7 @@ from kvnode.core.requests.rules import overdue
 from kvnode.core.state.deadlines import NO_TIMER, Deadlines
 from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
+from kvnode.protocol import events
 from kvnode.protocol.messages import Error, Failed, Get, Put, Story
 from kvnode.protocol.replication import RECOVERING
 from kvnode.protocol.requests import AFTER_DEADLINE, wants_local
@@ -79,7 +80,7 @@ class Ledger(Generic[Q]):
                 continue
             for peer in (*quorum.waiting, *sorted((quorum.standing or set()) - {self._local.me})):
                 if self._local.peers.timed_out(peer, quorum.started, now):
-                    self._local.event("avoided", f"{peer} did not answer in time")
+                    self._local.event(events.PEER_TIMED_OUT(node=peer))
             if not quorum.done:
                 self.fail(
                     quorum, Error.INDETERMINATE, "the deadline passed before enough owners answered"

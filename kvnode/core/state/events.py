@@ -10,11 +10,10 @@ from collections import deque
 from itertools import islice
 
 from kvnode import config
+from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.messages import Event
 from kvnode.protocol.reports import ExchangeTrace
 from kvnode.protocol.types import NodeId, WallMillis
-
-AUDIT = "audit"
 
 
 class EventLog:
@@ -34,16 +33,10 @@ class EventLog:
         self._checks: dict[int, tuple[int, ExchangeTrace]] = {}
         """The same for exchanges that repaired none, which would soon push the others out."""
 
-    def add(self, wall: WallMillis, kind: str, text: str, *, protected: bool = False) -> None:
+    def add(self, wall: WallMillis, occurrence: Occurrence, *, protected: bool = False) -> None:
         """Remember that something happened. Only `protected` events displace one of their sort."""
         self.number += 1
-        event = Event(
-            number=self.number,
-            wall_ms=wall,
-            node=self._node,
-            kind=kind,
-            text=text[: config.TEXT_CHARS_MAX],
-        )
+        event = occurrence.event(self.number, wall, self._node)
         (self._protected if protected else self._events).append(event)
 
     def after(self, number: int) -> tuple[Event, ...]:

@@ -43,6 +43,7 @@ from kvnode.core.state.standing import Standing
 from kvnode.core.values.clock import HybridClock
 from kvnode.core.values.store import Store
 from kvnode.protocol.codec import MEMBER_PROTOCOL
+from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.ring import Ring, majority
 from kvnode.protocol.types import Millis, NodeId, WallMillis
@@ -292,9 +293,9 @@ class Local:
         standing = self.standing
         return partition in standing.refilling or (standing.restoring and self.intake.active)
 
-    def event(self, kind: str, text: str) -> None:
+    def event(self, occurrence: Occurrence) -> None:
         """Remember that something happened."""
-        self.events.add(self.clock.wall, kind, text)
+        self.events.add(self.clock.wall, occurrence)
 
     def ignore(self, what: str) -> None:
         """Count a message that was rightly ignored, by what it was."""

@@ -26,6 +26,8 @@ from kvnode.core.state.local import Local
 from kvnode.core.topology.decree import Decree
 from kvnode.core.topology.heldring import pending_ring
 from kvnode.core.topology.speakers import name_of
+from kvnode.protocol import events
+from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.topology import ClaimAddress, ClaimRefused, RingTold
 from kvnode.protocol.types import Millis, NodeId
@@ -86,7 +88,7 @@ class Addresses:
         self._claims: dict[tuple[NodeId, str], Claim] = {}
         """Member and address -> its claim. Invariant: made for the ring held."""
         self._next: Millis = 0.0
-        self._told = ""
+        self._told: Occurrence | None = None
         """The last obstacle that an event has named."""
         self.displaced = starts_displaced(local, address)
         """Whether this node waits for a ring with its address. It never begins to while it runs."""
@@ -122,7 +124,7 @@ class Addresses:
             known = self._claims[name, claim.address] = Claim(local.now, local.now)
         known.last = local.now
         if name != local.me and self._beat_at(name) > known.first + config.CLAIM_REFUSED_MS:
-            self._tell_once(f"a copy of {name}'s disk runs at {claim.address}: it is refused")
+            self._tell_once(events.DUPLICATE_NODE(node=name, address=claim.address))
             local.outbox.tell(sender, ClaimRefused(ring.epoch))
         return None
 
@@ -143,7 +145,7 @@ class Addresses:
         """The ring has changed: this node may have its address now, or have lost it."""
         local = self._local
         self._claims.clear()
-        self._told = ""
+        self._told = None
         addresses = {member.id: member.address for member in before.members}
         for peer in local.routes.ring.members:
             moved = addresses.get(peer.id, peer.address) != peer.address
@@ -166,7 +168,7 @@ class Addresses:
             self.displaced = False
             self._refused = None
             self._refuse_clients()
-            local.event("moved", f"{local.me} has moved to {self._address}")
+            local.event(events.ADDRESS_CHANGED(node=local.me, address=self._address))
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
@@ -211,7 +213,9 @@ class Addresses:
                 wanted.setdefault(name, address)
         while clash := _clash(ring, wanted):
             name, holder = clash
-            self._tell_once(f"{name} cannot move to {wanted.pop(name)}, the address of {holder}")
+            self._tell_once(
+                events.ADDRESS_TAKEN(node=name, address=wanted.pop(name), holder=holder)
+            )
         if wanted:
             # Of two members each is in every majority, so the other one can decide alone.
             voters = (local.me,) if len(ring.members) == 2 else ()
@@ -220,12 +224,12 @@ class Addresses:
 
     def _decided(self, error: Error | None, why: str) -> None:
         if error not in (None, Error.CONFLICT):
-            self._tell_once(f"a member waits to move to a new address: {why}")
+            self._tell_once(events.ADDRESS_CHANGE_WAITS(reason=why))
 
-    def _tell_once(self, text: str) -> None:
-        if text != self._told:
-            self._told = text
-            self._local.event("address", text)
+    def _tell_once(self, event: Occurrence) -> None:
+        if event != self._told:
+            self._told = event
+            self._local.event(event)
 
 
 def _clash(ring: Ring, wanted: dict[NodeId, str]) -> tuple[NodeId, NodeId] | None:

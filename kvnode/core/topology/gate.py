@@ -36,6 +36,7 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import MIXED
+from kvnode.protocol import events
 from kvnode.protocol import messages as m
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.rules import EpochRule
@@ -107,9 +108,7 @@ class Gate:
         self._local.counters["dropped_at_gate"] += 1
         if sender not in self._full:
             self._full.add(sender)
-            self._local.event(
-                "ring", f"{sender} says more of a later ring than is kept until it is here"
-            )
+            self._local.event(events.RING_BUFFER_FULL(node=sender))
 
     def _epoch(self, message: Gated) -> int:
         """The epoch in which the owners that this message means changed last, as this node knows.

@@ -28,6 +28,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
 from kvnode.core.state.witnesses import Witnesses
 from kvnode.core.values.store import Store
+from kvnode.protocol import events
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.topology import AskRing, RingTold
 from kvnode.protocol.types import Millis, NodeId
@@ -55,11 +56,7 @@ def pending_ring(store: Store) -> Ring | None:
 
 def removal(ring: Ring, node: NodeId) -> str:
     """What a removed member says as it stops, or does not start."""
-    return (
-        f"{node} is no member of cluster {ring.cluster} any more, since epoch {ring.epoch} at the "
-        "latest. The disk of a removed member never returns: to use this machine again, start it "
-        "on an empty directory"
-    )
+    return events.NODE_REMOVED(node=node, cluster=ring.cluster, epoch=ring.epoch).text
 
 
 class HeldRing:
@@ -226,8 +223,7 @@ class HeldRing:
         local.peers.prefer_rack(local.routes)
         self.left = local.me in before.ring.leaving and local.me not in before.ring.lost
         local.event(
-            "ring",
-            f"epoch {ring.epoch}: {len(ring.members)} members, {len(ring.moves)} partitions move",
+            events.RING_CHANGED(epoch=ring.epoch, members=len(ring.members), moves=len(ring.moves))
         )
         self._judge()
         self._on_ring(before, changed(before.ring, ring))
@@ -237,7 +233,8 @@ class HeldRing:
         ring, me = self._local.routes.ring, self._local.me
         if ring.generation(me) > self._local.generation:
             self.removed = removal(ring, me)
-            self._local.event("removed", self.removed)
+            ending = events.LEAVE_FINISHED if self.left else events.NODE_REMOVED
+            self._local.event(ending(node=me, cluster=ring.cluster, epoch=ring.epoch))
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""

@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.state.local import Local
+from kvnode.protocol import events
 from kvnode.protocol.ring import Member
 from kvnode.protocol.topology import Knock, RingTold
 from kvnode.protocol.types import Millis, NodeId
@@ -89,9 +90,7 @@ class Outsiders:
         if sender not in self._seen:
             if len(self._seen) >= config.OUTSIDERS_MAX:
                 return local.ignore("knock")
-            local.event(
-                "outside", f"{sender} at {knock.member.address} knocks: `cluster join` lets it in"
-            )
+            local.event(events.JOIN_REQUESTED(node=sender, address=knock.member.address))
             self.version += 1
         elif self._seen[sender].knock.member != knock.member:
             self.version += 1

@@ -19,6 +19,7 @@ import msgspec
 from kvnode import config
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.local import Local
+from kvnode.protocol import events
 from kvnode.protocol.requests import PLACEMENT_PROTOCOL, Change, ChangeKind
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.topology import Staged, StagedRegroup, StagedTold
@@ -147,10 +148,7 @@ class Staging:
             self._entries = {entry.node: entry for entry in latest[-config.STAGED_MAX :]}
             self._local.counters["dropped_staged"] += len(latest) - config.STAGED_MAX
             if not self._full:
-                self._local.event(
-                    "staged",
-                    f"more than {config.STAGED_MAX} changes are staged: the oldest are forgotten",
-                )
+                self._local.event(events.STAGED_OVERFLOW(limit=config.STAGED_MAX))
             self._full = True
 
     def _changed(self) -> None:

@@ -23,6 +23,7 @@ from kvnode.core.placement.plan import plan_of
 from kvnode.core.placement.transitions import cancelled, departed, flipped, idle
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Chooser, Newcomers, StagedSet
+from kvnode.protocol import events
 from kvnode.protocol.backup.restores import UNFINISHED
 from kvnode.protocol.limits import newcomer_problem
 from kvnode.protocol.messages import (
@@ -301,10 +302,7 @@ class Steward:
         # as a client asks another node if the first one does not answer.
         branch = branch_of(plan.id)
         forced = replace(ring, branch=branch)
-        local.event(
-            "branch",
-            f"an operator removed members by force; they cannot rejoin with their data (ring branch {branch})",
-        )
+        local.event(events.REMOVAL_FORCED(branch=branch))
         self._impose(forced)
         return self._outbox.ack(client, Committed(rid, forced.epoch))
 
@@ -388,9 +386,7 @@ class Steward:
         if flips and (len(flips) == len(ring.moves) or now - self._first_ready >= self._gather_ms):
             self._decree.propose(flipped(ring, flips), config.DECISION_MS_MAX, self._decided)
         elif gone:
-            local.event(
-                "leave", f"{', '.join(gone)} has handed over all data, and leaves the cluster"
-            )
+            local.event(events.MEMBERS_LEAVE(nodes=", ".join(gone)))
             self._decree.propose(departed(ring, gone), config.DECISION_MS_MAX, self._decided)
 
     def _tell_absent(self) -> None:
@@ -401,10 +397,9 @@ class Steward:
         takers = [taker for p in routes.pending for taker in routes.takers(p)]
         absent = frozenset(taker for taker in takers if self._word(taker).down)
         for node in sorted(absent - self._absent):
-            text = f"{takers.count(node)} partitions cannot move to {node}, which is down"
-            self._local.event("moves", f"{text}: start it, or run kvctl cluster cancel")
+            self._local.event(events.MOVES_BLOCKED(partitions=takers.count(node), node=node))
         for node in sorted(self._absent - absent):
-            self._local.event("moves", f"moves no longer wait for {node}")
+            self._local.event(events.MOVES_RESUMED(node=node))
         self._absent = absent
 
     @property
@@ -437,7 +432,7 @@ class Steward:
     def _decided(self, error: Error | None, why: str) -> None:
         if error not in (None, Error.CONFLICT) and why != self._failed:
             self._failed = why
-            self._local.event("decree", f"the ring could not be changed: {why}")
+            self._local.event(events.RING_CHANGE_FAILED(reason=why))
 
 
 def branch_of(plan: str) -> int:

@@ -28,6 +28,7 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.core.state.local import Local
 from kvnode.core.values.consensus import EMPTY, Register, accept, adopt, promise
+from kvnode.protocol import events
 from kvnode.protocol.replication import RECOVERING, ReplicaRefused
 from kvnode.protocol.ring import majority
 from kvnode.protocol.topology import (
@@ -240,9 +241,7 @@ class Voter:
     def _vote_again(self, lost_from: int | None = None) -> None:
         assert self._lost_from is not None, "votes are regained, and none was lost"
         self._lose_from(lost_from)
-        self._local.event(
-            "votes", f"this node votes on the ring after epoch {self._local.routes.epoch} again"
-        )
+        self._local.event(events.RING_VOTES_READY(epoch=self._local.routes.epoch))
 
     def _ask_votes(self, now: Millis) -> None:
         """Ask the other members for their votes, once all ballots from before the loss are dead."""

@@ -14,6 +14,7 @@ from kvnode import config
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Fetch, Fetcher
 from kvnode.core.values.hashtree import span_of
+from kvnode.protocol import events
 from kvnode.protocol.ring import Partition
 from kvnode.protocol.topology import AskFile, Purpose, SpanFile
 from kvnode.protocol.types import Millis
@@ -53,9 +54,7 @@ class Refill:
             for partition in waiting[: config.TRANSFERS_ACTIVE_MAX - len(self._fetches)]:
                 self._start(Partition(partition))
         if self._rows and not standing.refilling:
-            local.event(
-                "refill", f"restored {self._rows} rows from replicas; repair fetches any others"
-            )
+            local.event(events.ROWS_REFILLED(rows=self._rows))
             self._rows = 0
 
     @property

@@ -15,7 +15,9 @@ from kvnode import config
 from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.content import is_too_large
 from kvnode.fronts.common.asking import Run
-from kvnode.protocol.limits import PAIR_SETTING, PAIR_TOO_LARGE
+from kvnode.protocol import events
+from kvnode.protocol.eventtype import Occurrence
+from kvnode.protocol.limits import PAIR_TOO_LARGE
 from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.reports import OversizedView
 from kvnode.protocol.transactions import SCRIPT
@@ -40,7 +42,7 @@ class Oversized:
         """Since the boot."""
         self.wall: WallMillis = 0
         """The time, which the shell sets in each turn."""
-        self.warnings: list[str] = []
+        self.warnings: list[Occurrence] = []
         """For the node's events. The loop takes them out."""
         self._prefixes: dict[bytes, OversizedView] = {}
         """The one that came last is the last. Invariant: at most `OVERSIZED_PREFIXES_MAX`."""
@@ -59,10 +61,7 @@ class Oversized:
         self._logged = {each: at for each, at in self._logged.items() if at > since}
         if prefix not in self._logged and len(self._logged) < most:
             self._logged[prefix] = self.wall
-            self.warnings.append(
-                f"a write of a key that begins with {repr(prefix)[1:]} was too large, {view.count} so "
-                f"far: its client may go on with old data. Raise the limit ({PAIR_SETTING})"
-            )
+            self.warnings.append(events.WRITE_TOO_LARGE(prefix=repr(prefix)[1:], count=view.count))
 
     def note_replies(self, runs: Sequence[Run], replies: Reply) -> None:
         """Note those of some runs that were refused. `replies` has one for each, or is one for all.

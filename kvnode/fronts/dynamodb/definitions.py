@@ -20,6 +20,7 @@ from kvnode.fronts.dynamodb import settings
 from kvnode.fronts.dynamodb.catalog import Catalog, Invocation, no_table
 from kvnode.fronts.dynamodb.jobs import TableJobs
 from kvnode.fronts.dynamodb.sizes import SizeSample, TableSizes
+from kvnode.protocol import events
 from kvnode.protocol.dynamodb.errors import (
     IN_USE,
     NOT_FOUND,
@@ -70,9 +71,7 @@ class Definitions:
 
         table = yield from self._catalog.change(call, name, checked)
         if added:
-            self._local.event(
-                "table", f"table {name}: stored, but not enforced: {', '.join(added)}"
-            )
+            self._local.event(events.TABLE_SETTINGS_IGNORED(table=name, settings=", ".join(added)))
         return table
 
     def _edit(

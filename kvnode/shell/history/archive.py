@@ -26,6 +26,7 @@ from kvnode import __version__, config
 from kvnode.protocol import measurements
 from kvnode.protocol.activity import SlowRequest
 from kvnode.protocol.history import AskHistory, HistoryRows, pack_record
+from kvnode.protocol.legacy.events import with_frozen_text
 from kvnode.protocol.measurements import CLEAN, FAILED, NodeSample, Start
 from kvnode.protocol.messages import Event
 from kvnode.shell.disk.worker import is_damage
@@ -180,9 +181,8 @@ class Archive:
         elif isinstance(record, SlowRequest):
             self._keep_entry("slow", record.ended_ms, record)
         else:
-            self._keep_entry(
-                "audit" if record.kind == "audit" else "events", record.wall_ms, record
-            )
+            series = "audit" if record.kind == "audit" else "events"
+            self._keep_entry(series, record.wall_ms, with_frozen_text(record))
 
     def _take_sample(self, sample: NodeSample) -> None:
         self._wall_ms = sample.until_ms

@@ -22,6 +22,7 @@ from kvnode.core.metering.instruments import Instruments, TimeSpent
 from kvnode.core.metering.record import RequestRecord
 from kvnode.core.node import Node
 from kvnode.core.state.budget import Background
+from kvnode.protocol import events
 from kvnode.protocol.activity import ProcessPause, SlowRequest
 from kvnode.protocol.history import AskHistory, HistoryRows, ProbeReply
 from kvnode.protocol.measurements import COUNTERS, LinkFigures, NodeSample
@@ -223,7 +224,7 @@ class Recorder(Instruments):
         self._sample_at = local.now + left_ms + (step_ms if left_ms < step_ms / 4 else 0)
         problems = {self.archive.loss, self.archive.failure} - {""}
         for problem in problems - self._problems:
-            local.event("history", f"{local.me}: {problem}")
+            local.event(events.HISTORY_FAILED(node=local.me, reason=problem))
         self._problems = problems
 
     def _record(self, report: NodeReport) -> None:

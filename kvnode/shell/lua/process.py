@@ -26,6 +26,8 @@ from kvnode.core.functions import Problem
 from kvnode.core.functions.content import refused_read
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
 from kvnode.core.functions.packing import pack_reply
+from kvnode.protocol import events
+from kvnode.protocol.eventtype import Occurrence
 
 PROGRESS = Struct("?QQ")
 """Whether a step is under way, the id of its job, and its number."""
@@ -127,7 +129,7 @@ class LuaProcess:
         """How many processes in a row have ended outside any step."""
         self.polled: list[tuple[int, int]] = []
         """The descriptor to wait for, with its events; empty without a process."""
-        self.warnings: list[str] = []
+        self.warnings: list[Occurrence] = []
         """For the node's events. The loop takes them out."""
 
     def exchange(self, jobs: list[ScriptJob], *, readable: bool) -> list[ScriptResult]:
@@ -192,9 +194,12 @@ class LuaProcess:
         running, rid, step = PROGRESS.unpack_from(child.progress)
         status, self._child = child.end(), None
         if running and rid in self._open:
-            problem = OVER_TIME if status == -signal.SIGPROF else CRASHED
-            self._open[rid].failed[step] = problem
-            self.warnings.append(problem.removeprefix("ERR ").partition(". ")[0])
+            if status == -signal.SIGPROF:
+                self._open[rid].failed[step] = OVER_TIME
+                self.warnings.append(events.SCRIPT_TIMED_OUT(seconds=config.SCRIPT_CPU_S))
+            else:
+                self._open[rid].failed[step] = CRASHED
+                self.warnings.append(events.SCRIPT_CRASHED())
         elif self._open and status == OUT_OF_MEMORY:
             self._refuse(TOO_BIG, [max(self._open, key=lambda rid: len(framed(self._open[rid])))])
         elif self._open:

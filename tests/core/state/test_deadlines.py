@@ -9,6 +9,7 @@ from kvnode import config
 from kvnode.core.state.deadlines import NO_TIMER, Deadlines
 from kvnode.core.state.events import EventLog
 from kvnode.core.state.peers import Peers
+from kvnode.protocol.events import KEY_DAMAGED
 from kvnode.protocol.messages import EventList
 from tests.harness.cases import many
 from tests.harness.core.hand import N1, N2, N3, WALL, through_the_wire
@@ -107,7 +108,7 @@ def test_events_are_numbered_and_the_oldest_are_forgotten() -> None:
     """`kvctl events -f` asks for what is newer than the last number it saw."""
     log = EventLog(N1)
     for i in range(config.EVENTS_MAX + 5):
-        log.add(WALL + i, "kind", f"event {i}")
+        log.add(WALL + i, KEY_DAMAGED(key=i))
     every = log.after(0)
     assert len(every) == config.EVENTS_MAX
     assert (every[0].number, every[-1].number) == (6, config.EVENTS_MAX + 5)
@@ -122,7 +123,7 @@ def test_the_longest_event_still_fits_the_wire() -> None:
     """An event about a key of a thousand odd bytes must not make the whole list unreadable."""
     log = EventLog(N1)
     key = b"\0" * config.KEY_BYTES_MAX
-    log.add(WALL, "unreadable", f"own copy of {key!r} fails its checksum")
+    log.add(WALL, KEY_DAMAGED(key=repr(key)))
     told = through_the_wire(EventList(1, log.after(0)))
     assert isinstance(told, EventList)
-    assert told.events[0].text.startswith("own copy of b'")
+    assert told.events[0].fields["key"].startswith("b'")

@@ -22,6 +22,12 @@ from kvctl.client.endpoints import Endpoints, raise_if_stopped
 from kvctl.client.errors import NoEndpoint
 from kvctl.local import processes
 from kvctl.local.processes import Process
+from kvnode.protocol.events import (
+    NODE_FAILED_BY_FAULT,
+    PROCESS_ENDED,
+    PROCESS_PAUSED,
+    PROCESS_RESUMED,
+)
 from tests.conftest import Kvctl, eventually
 from tools.live.procs import free_ports
 
@@ -129,8 +135,9 @@ def test_a_node_that_a_fault_ended_says_why_and_is_healed(kvctl: Kvctl) -> None:
     assert why in str(kvctl("status", "-o", "json").json["nodes"][0]["ended"])
     assert why in kvctl("check").text
     events = kvctl("events").text
-    assert f"n1 ended: a write failed ({why}" in events
-    assert "n2 was paused" in events
+    failure = NODE_FAILED_BY_FAULT(operation="write", error=why)
+    assert PROCESS_ENDED(node="n1", reason=failure.text).text in events
+    assert PROCESS_PAUSED(node="n2").text in events
 
     healed = kvctl("fault", "heal", "n1", "-o", "json")
     assert [fault["target"] for fault in healed.json["faults"]] == ["n1"]
@@ -139,7 +146,7 @@ def test_a_node_that_a_fault_ended_says_why_and_is_healed(kvctl: Kvctl) -> None:
         "n2"
     ]
     assert kvctl("fault", "heal", "n2").code == 0
-    assert "n2 goes on again" in kvctl("events").text
+    assert PROCESS_RESUMED(node="n2").text in kvctl("events").text
     nothing = kvctl("fault", "heal", "n2")
     assert (nothing.code, nothing.errors.partition("\n")[0]) == (5, "kvctl: n2 has no fault")
 

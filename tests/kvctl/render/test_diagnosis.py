@@ -14,6 +14,8 @@ from kvctl.facts.rules import FAIL, OK, WARN, Finding
 from kvctl.render.cluster import check_view
 from kvctl.render.diagnosis import diagnosis_view
 from kvnode.protocol.activity import ClientLabel
+from kvnode.protocol.events import FAULT_EXPIRED, FAULT_STARTED
+from kvnode.protocol.legacy.events import upgraded
 from kvnode.protocol.measurements import (
     KILLED,
     ClientFigures,
@@ -510,10 +512,10 @@ def test_a_node_at_its_limit_names_who_holds_the_connections():
 def test_errors_are_told_with_the_destructive_command_before_them(second, outcome, is_quoted):
     measured = history(**with_cron({"Query": 9}, errors={"ResourceNotFoundException": 9}))
     text = f"ann sent DeleteTable of orders: {outcome}"
-    event = Event(1, BEGIN_MS + second * 1_000, "n1", "audit", text)
+    event = upgraded(Event(1, BEGIN_MS + second * 1_000, "n1", "audit", text))
     measured.nodes["n1"] = replace(measured.nodes["n1"], events=(event,))
     (finding,) = notes(measured)
-    assert (text in finding.evidence[-1].text) == is_quoted
+    assert (event.text in finding.evidence[-1].text) == is_quoted
 
 
 FAULT = Injection(id="x1", kind="slow-disk", node="n3", since_ms=BEGIN_MS + 120_000)
@@ -548,8 +550,10 @@ def test_a_finding_is_injected_only_if_kind_nodes_and_time_fit(figures, fault, i
 
 def test_a_fault_that_is_over_is_known_from_the_events():
     measured = history()
-    texts = {FAULT.since_ms: "is in force for 30 s", END_MS: "is over"}
-    events = [Event(1, at, "n3", "fault", f"x1 slow-disk {text}") for at, text in texts.items()]
+    events = [
+        FAULT_STARTED(id="x1", fault="slow-disk", seconds=30).event(1, FAULT.since_ms, "n3"),
+        FAULT_EXPIRED(id="x1", fault="slow-disk").event(2, END_MS, "n3"),
+    ]
     measured.nodes["n3"] = replace(measured.nodes["n3"], events=tuple(events))
     assert ended_injections(measured) == [replace(FAULT, until_ms=END_MS)]
 

@@ -3,8 +3,18 @@
 from __future__ import annotations
 
 from kvctl.console.text.events import event_text
-from kvctl.facts.happenings import ERROR, INFO, WARNING, Filter, happening, happenings
+from kvctl.facts.happenings import Filter, happening, happenings
 from kvctl.render.cluster import events_view
+from kvnode.protocol.events import (
+    FAULT_STARTED,
+    INCARNATION_RAISED,
+    PROCESS_KILLED,
+    PROCESS_RESTARTED,
+    PROCESS_STALLED,
+    VOTES_READY,
+)
+from kvnode.protocol.eventtype import INFO, WARNING
+from kvnode.protocol.legacy.events import upgraded
 from kvnode.protocol.messages import Event
 from kvnode.protocol.types import NodeId
 
@@ -12,7 +22,8 @@ AT = 1_790_000_000_000
 
 
 def told(by: str, kind: str, text: str, after_ms: int = 0) -> Event:
-    return Event(number=1, wall_ms=AT + after_ms, node=NodeId(by), kind=kind, text=text)
+    """An event, given by its frozen sentence."""
+    return upgraded(Event(1, AT + after_ms, NodeId(by), kind, text))
 
 
 def of_a_crash() -> list[Event]:
@@ -32,7 +43,7 @@ def of_a_crash() -> list[Event]:
 def test_a_crash_and_a_return_are_two_lines() -> None:
     """Each names the node and all who noticed it, however many events that made."""
     facts = happenings(of_a_crash())
-    assert [(one.text, one.level) for one in facts] == [("n3 is down", ERROR), ("n3 is up", INFO)]
+    assert [(one.text, one.level) for one in facts] == [("n3 is down", WARNING), ("n3 is up", INFO)]
     assert facts[0].told_by == ("n1", "n2", "n4", "n5")
     assert [row[1:4] for row in events_view(of_a_crash()).table.rows] == [
         ("n3", "liveness", "n3 is down"),
@@ -46,10 +57,10 @@ def test_in_a_split_nobody_is_called_down_who_is_not() -> None:
     """
     facts = happenings(
         [
-            told("n1", "liveness", "n3: suspect -> down (...)"),
-            told("n2", "liveness", "n3: suspect -> down (...)"),
-            told("n3", "liveness", "n1: suspect -> down (...)"),
-            told("n3", "liveness", "n2: suspect -> down (...)", 700),
+            told("n1", "liveness", "n3: suspect -> down (suspected by n4)"),
+            told("n2", "liveness", "n3: suspect -> down (suspected by n4)"),
+            told("n3", "liveness", "n1: suspect -> down (suspected by n4)"),
+            told("n3", "liveness", "n2: suspect -> down (suspected by n4)", 700),
         ]
     )
     assert [(one.text, one.told_by) for one in facts] == [
@@ -60,9 +71,15 @@ def test_in_a_split_nobody_is_called_down_who_is_not() -> None:
 
 def test_after_a_split_the_sides_find_each_other() -> None:
     """And a node that dies later is down, as always."""
-    texts = ((0, "n1", "n2: suspect -> down"), (1, "n2", "n1: suspect -> down"))
+    texts = (
+        (0, "n1", "n2: suspect -> down (suspected by n4)"),
+        (1, "n2", "n1: suspect -> down (suspected by n4)"),
+    )
     back = ((9_000, "n1", "n2: down -> up"), (9_001, "n2", "n1: down -> up"))
-    dies = ((60_000, "n1", "n2: suspect -> down"), (90_000, "n1", "n2: down -> up"))
+    dies = (
+        (60_000, "n1", "n2: suspect -> down (suspected by n4)"),
+        (90_000, "n1", "n2: down -> up"),
+    )
     facts = happenings([told(by, "liveness", text, at) for at, by, text in (*texts, *back, *dies)])
     assert [one.text for one in facts] == [
         "n1 lost sight of n2",
@@ -100,29 +117,29 @@ def test_what_an_operator_did_is_told_of_the_node() -> None:
         ]
     )
     assert [(one.text, one.nodes, one.level) for one in facts] == [
-        ("n3 was killed", ("n3",), WARNING),
-        ("n3 was started again", ("n3",), INFO),
+        (PROCESS_KILLED(node="n3").text, ("n3",), WARNING),
+        (PROCESS_RESTARTED(node="n3").text, ("n3",), INFO),
     ]
 
 
 def test_what_a_node_says_of_itself_is_plain() -> None:
     """Whoever reads the list does not know the words of the code."""
     stood = told("n1", "stall", "this node stood still for 1517 ms: no one is convicted for it")
-    text = "this process did not run for 1517 ms: it was paused, or the machine was busy"
+    text = PROCESS_STALLED(ms=1517).text
     assert (happening(stood).text, happening(stood).about) == (text, "")
     back = told("n2", "incarnation", "peers remember incarnation 4: now one more")
-    assert "incarnation 4 of this node" in happening(back).text
+    assert happening(back).text == INCARNATION_RAISED(incarnation=4).text
 
 
 def test_the_same_happens_again_later() -> None:
     """A node that goes down twice in a minute has two lines."""
-    down = "n3: suspect -> down (...)"
+    down = "n3: suspect -> down (suspected by n4)"
     assert len(happenings([told("n1", "liveness", down, s * 1000) for s in (0, 1, 30)])) == 2
 
 
 def test_filters_take_nodes_kinds_levels_and_times() -> None:
     """A node is meant both as who tells and as whom it is about."""
-    down = told("n1", "liveness", "n3: suspect -> down (...)")
+    down = told("n1", "liveness", "n3: suspect -> down (suspected by n4)")
     healed = told("n2", "fault", "x1 partition is healed", 50)
     hurt = told("n2", "fault", "x1 partition is in force for 30 s", 10)
     both = [down, healed]
@@ -144,12 +161,14 @@ def test_exchanges_that_end_early_are_one_line_for_each_node() -> None:
         told("n1", "repair", "partition 228 with n5 given up at root: no answer"),
         told("n1", "repair", "partition 199 with n4 given up at root: no answer", 10),
         told("n2", "repair", "partition 7 with n5 given up at root: no answer", 20),
-        told("n2", "repair", "partition 7 with n5: 2 of 9 keys compared differed", 30),
+        told(
+            "n2", "repair", "partition 7 with n5: 2 of 9 keys compared differed, 90 bytes sent", 30
+        ),
     ]
     assert [(one.text, one.told_by) for one in happenings(events)] == [
         ("repair with n5 aborted: no answer", ("n1", "n2")),
         ("repair with n4 aborted: no answer", ("n1",)),
-        ("partition 7 with n5: 2 of 9 keys compared differed", ("n2",)),
+        (events[-1].text, ("n2",)),
     ]
 
 
@@ -157,9 +176,9 @@ def test_repairs_that_a_node_cannot_answer_follow_from_its_being_down() -> None:
     """One line says that the node is down. An exchange that fails while it is up is told."""
     events = [
         told("n1", "repair", "partition 7 with n3 given up at root: no answer"),
-        told("n1", "liveness", "n3: suspect -> down (...)", 2_000),
+        told("n1", "liveness", "n3: suspect -> down (suspected by n4)", 2_000),
         told("n2", "repair", "partition 8 with n3 given up at root: no answer", 20_000),
-        told("n1", "liveness", "n3: down -> up (...)", 30_000),
+        told("n1", "liveness", "n3: down -> up", 30_000),
         told("n2", "repair", "partition 9 with n3 given up at root: no answer", 60_000),
     ]
     assert [(one.text, one.at_ms - AT) for one in happenings(events)] == [
@@ -173,15 +192,15 @@ def test_what_nodes_say_of_themselves_suits_several() -> None:
     """No line says "this node" where six are meant."""
     text = "this node casts ballots in all its partitions"
     (one,) = happenings([told("n1", "votes", text), told("n2", "votes", text)])
-    assert (one.text, one.level) == ("ready to vote in all its partitions", INFO)
+    assert (one.text, one.level) == (VOTES_READY().text, INFO)
     assert one.told_by == ("n1", "n2")
 
 
 def test_the_sides_of_a_split_are_named_in_natural_order() -> None:
     events = []
     for node in ("n10", "n2", "n3"):
-        events.append(told(node, "liveness", "n1: suspect -> down"))
-        events.append(told("n1", "liveness", f"{node}: suspect -> down"))
+        events.append(told(node, "liveness", "n1: suspect -> down (suspected by n4)"))
+        events.append(told("n1", "liveness", f"{node}: suspect -> down (suspected by n4)"))
     texts = {fact.text for fact in happenings(events)}
     assert texts == {"n1 lost sight of n2,n3,n10", "n2,n3,n10 lost sight of n1"}
 
@@ -189,9 +208,11 @@ def test_the_sides_of_a_split_are_named_in_natural_order() -> None:
 def test_the_console_names_a_network_partition_and_the_result_of_a_repair() -> None:
     events = [
         told("n1", "fault", "x1 partition is in force for 30 s"),
-        told("n1", "repair", "partition 7 with n5: 3 of 4 keys compared differed", 10),
+        told(
+            "n1", "repair", "partition 7 with n5: 3 of 4 keys compared differed, 90 bytes sent", 10
+        ),
     ]
     assert [event_text(fact) for fact in happenings(events)] == [
-        "x1 network partition is in force for 30 s",
+        FAULT_STARTED(id="x1", fault="network partition", seconds=30).text,
         "repaired 3 keys in partition 7 with n5",
     ]

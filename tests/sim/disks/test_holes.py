@@ -14,6 +14,7 @@ from kvnode.core.registers.recovery.rejoin import VOTELESS
 from kvnode.core.values.consensus import hole_of
 from kvnode.core.values.store import is_hole
 from kvnode.core.values.versions import held_of
+from kvnode.protocol.events import KEY_DISCARDED
 from kvnode.protocol.messages import (
     ChangeKind,
     ClusterReport,
@@ -27,6 +28,7 @@ from kvnode.protocol.messages import (
 from kvnode.protocol.types import NodeId, Version
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.world import World
+from tests.harness.events import emitted
 
 KEYS = 20
 BAD = "k7"
@@ -201,10 +203,7 @@ def test_a_damaged_record_that_no_other_owner_has_goes_and_holds_up_nothing(worl
     world.wait(world.scan("n1"))
     world.run(1_000)
     assert disk.get(b"lone") is None
-    assert any(
-        "no replica has key 'lone'" in event.text
-        for event in world.node("n1").local.events.after(0)
-    )
+    assert {"key": "'lone'"} in emitted(world.node("n1").local, KEY_DISCARDED)
     world.crash("n2")
     world.run(3_000)
     assert isinstance(scanned(world), Scanned)

@@ -7,9 +7,11 @@ from __future__ import annotations
 import pytest
 
 from kvnode.config import Settings
+from kvnode.protocol.events import HINTS_DAMAGED
 from kvnode.protocol.messages import Error
 from kvnode.protocol.types import ALL
 from kvnode.sim.world.world import World
+from tests.harness.events import emitted
 from tests.harness.sim.stories import values
 
 
@@ -282,10 +284,7 @@ def test_a_damaged_hint_is_dropped_for_good_and_holds_up_no_tombstone_longer_tha
     world.run(1_000)
     assert (hints.kept.oldest(), hints.kept.count) == (0, 0)
     assert list(world.kept("k")) == [other]
-    assert any(
-        "were damaged on this disk" in event.text
-        for event in world.node(keeper).local.events.after(0)
-    )
+    assert emitted(world.node(keeper).local, HINTS_DAMAGED)
     assert world.node(keeper).local.counters["hints_missed"] == 1
     world.restart(second, third)
     world.converge()

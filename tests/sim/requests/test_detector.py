@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvnode.core.liveness.membership import DOWN, SUSPECT, UP
+from kvnode.protocol.events import PEER_DOWN, PEER_SUSPECTED, type_of
 from kvnode.sim.world.world import World
 from tests.harness.cases import some
 
@@ -24,7 +25,7 @@ def verdicts(world: World, what: str) -> list[str]:
         f"{name}: {event.text}"
         for name, node in world.nodes.items()
         for event in node.local.events.after(0)
-        if event.kind == "liveness" and f"-> {what}" in event.text
+        if type_of(event) is {DOWN: PEER_DOWN, SUSPECT: PEER_SUSPECTED}[what]
     ]
 
 

@@ -9,10 +9,12 @@ from random import Random
 import pytest
 
 from kvnode.core.topology.heldring import RING
+from kvnode.protocol.events import ADDRESS_TAKEN, NODE_REMOVED, PEER_UP
 from kvnode.protocol.messages import AskPlan, Committed, Error, Failed, Planned, Written
 from kvnode.protocol.types import NodeId
 from kvnode.sim.world.world import World
 from tests.harness.cases import some
+from tests.harness.events import emitted, says
 from tests.harness.sim.reshaping import (
     JOIN,
     LEAVE,
@@ -128,8 +130,8 @@ def test_nobody_moves_to_the_address_of_another_member() -> None:
     restart_at(world, n3="n2:7000")
     world.run(6_000)
     assert world.ring.epoch == 1
-    told = [event.text for event in world.node("n1").local.events.after(0)]
-    assert "n3 cannot move to n2:7000, the address of n2" in told
+    clashes = emitted(world.node("n1").local, ADDRESS_TAKEN)
+    assert {"node": "n3", "address": "n2:7000", "holder": "n2"} in clashes
 
 
 # ---- a clone -----------------------------------------------------------------------------------
@@ -219,9 +221,10 @@ def test_the_removed_disk_is_refused_at_the_very_address_of_its_successor() -> N
     old = world.node("old")
     old.restart()
     world.run_until(lambda: not old.up, 10_000)
-    assert "never returns" in old.why_down
+    assert says(old.why_down, NODE_REMOVED)
     assert not any(
-        e.text.startswith("n4: down -> up") for e in world.node("n1").local.events.after(0)
+        fields == {"node": "n4", "before": "down"}
+        for fields in emitted(world.node("n1").local, PEER_UP)
     )
     assert old.local.standing.voteless
 

@@ -11,6 +11,7 @@ import pytest
 
 from kvctl.scenarios.simulating import run
 from kvnode.config import Settings
+from kvnode.protocol.events import NODE_REMOVED
 from kvnode.protocol.messages import (
     Error,
     Failed,
@@ -24,6 +25,7 @@ from kvnode.sim.cases.profiles import draw
 from kvnode.sim.cases.reshaping import Watch
 from kvnode.sim.world.world import World
 from tests.harness.cases import later
+from tests.harness.events import says
 from tests.harness.sim.reshaping import (
     FORCE,
     JOIN,
@@ -74,7 +76,7 @@ def test_a_dead_node_is_replaced_and_is_told_so_when_it_comes_back() -> None:
 
     world.restart("n2")
     world.run_until(lambda: not world.node("n2").up, 10_000)
-    assert "never returns" in world.node("n2").why_down
+    assert says(world.node("n2").why_down, NODE_REMOVED)
     assert not world.violations()
 
 
@@ -186,7 +188,7 @@ def test_a_lost_majority_is_removed_by_force_and_what_is_left_serves() -> None:
 
     world.restart("n3")
     world.run_until(lambda: not world.node("n3").up, 20_000)
-    assert "never returns" in world.node("n3").why_down
+    assert says(world.node("n3").why_down, NODE_REMOVED)
 
 
 # ---- other numbers of owners -------------------------------------------------------------------

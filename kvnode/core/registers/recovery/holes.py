@@ -36,6 +36,7 @@ from kvnode.core.values.consensus import (
 )
 from kvnode.core.values.marks import weigh
 from kvnode.core.values.store import Unreadable, is_hole
+from kvnode.protocol import events
 from kvnode.protocol.consensus import ReadRegister, RegisterRead
 from kvnode.protocol.redis.databases import key_text
 from kvnode.protocol.replication import RECOVERING, UNREADABLE
@@ -76,8 +77,7 @@ class Holes:
         if len(self._holes) >= config.HOLES_MAX:
             return local.ignore("hole")  # it is noticed again when it is needed
         if not self._holes:
-            text = f"key {key_text(key)} is damaged; fetching it from replicas"
-            local.event("votes", text)
+            local.event(events.REGISTER_DAMAGED(key=key_text(key)))
         local.damage.notice(key)
         self._holes[key] = Hole(local.now + config.BALLOTS_DEAD_MS)
         return None
@@ -221,12 +221,12 @@ class Holes:
             self._deferred += 1
         if self._holes:
             return
-        text = f"recovered {self._recovered} strong {'key' if self._recovered == 1 else 'keys'}"
         if self._deferred:
-            text += (
-                f"; {self._deferred} more are in partitions that have moved or are being refilled"
+            self._local.event(
+                events.REGISTERS_PARTLY_RECOVERED(keys=self._recovered, deferred=self._deferred)
             )
-        self._local.event("votes", text)
+        else:
+            self._local.event(events.REGISTERS_RECOVERED(keys=self._recovered))
         self._recovered = self._deferred = 0
 
 

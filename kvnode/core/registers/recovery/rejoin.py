@@ -53,6 +53,7 @@ from kvnode.core.values.consensus import decode_register, known_of, learn
 from kvnode.core.values.hashtree import span_of
 from kvnode.core.values.rowfile import BadFile, decode_rows
 from kvnode.core.values.store import Unreadable, is_hole
+from kvnode.protocol import events
 from kvnode.protocol.requests import Done, WaiveVotes
 from kvnode.protocol.ring import Partition, majority
 from kvnode.protocol.topology import LOST_VOTES, AskFile, Purpose, SpanFile
@@ -361,9 +362,7 @@ class Rejoin:
             self._waive(self._waived | given_up)
             self._give_up(self._given_up | given_up)
             self._silent = silent
-            local.event(
-                "votes", f"an operator accepted the loss of data in {len(given_up)} partitions"
-            )
+            local.event(events.VOTES_WAIVED(partitions=len(given_up)))
         given_up |= self._waive_more(silent)
         self._outbox.ack(client, Done(ask.rid, len(given_up)))
 
@@ -403,7 +402,7 @@ class Rejoin:
                 self._holes.discard(key)
                 self._outbox.on_hole(key)
             if sure and not standing.voteless:
-                local.event("votes", "this node casts ballots in all its partitions")
+                local.event(events.VOTES_READY())
 
     def _copied(self, partition: int) -> bool:
         others = self._local.routes.peers[partition] or ()
