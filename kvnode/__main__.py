@@ -196,7 +196,7 @@ def place_of(flag: str, listen: str, advertise: str, node: Place | None = None) 
     if not advertise and host in ANYWHERE:
         if node is None:
             raise Stop(
-                f"{listen!r} means all addresses of this machine, and nobody can dial that: add "
+                f"{listen!r} means all addresses of this machine, so other nodes cannot connect to it: add "
                 f"{flag} HOST:PORT, the address at which the other nodes reach it",
                 2,
             )
@@ -209,7 +209,7 @@ def same_cluster(store: Engine, cluster: str) -> None:
     held = store.identity.ring
     if cluster and held is not None and held.cluster != cluster:
         raise CannotServe(
-            f"this data directory is of cluster {held.cluster!r}, not {cluster!r}: nodes do not "
+            f"this data directory belongs to cluster {held.cluster!r}, not {cluster!r}: nodes do not "
             f"change clusters. "
             "Correct --cluster, or give --data another directory"
         )
@@ -225,7 +225,9 @@ def check_flags(flags: argparse.Namespace) -> None:
     """Refuse flags that cannot work. Raises `Stop`."""
     for what, text in (("node", flags.name), ("cluster", flags.cluster or DEFAULT_CLUSTER)):
         if not valid_name(text):
-            raise Stop(f"{text!r} is no {what} name: letters, digits and ._- only, 64 at most", 2)
+            raise Stop(
+                f"{text!r} is not a valid {what} name: use at most 64 letters, digits and ._-", 2
+            )
     for what, value, known in (
         ("engine", flags.engine, ENGINES),
         ("durability", flags.durability, DURABILITIES),
@@ -234,7 +236,7 @@ def check_flags(flags: argparse.Namespace) -> None:
         if value not in known:
             raise Stop(f"{what} must be one of {', '.join(known)}, not {value!r}", 2)
     if flags.data is None and flags.engine != "memory":
-        raise Stop("--data DIR is needed", 2)
+        raise Stop("--data DIR is required, except with --engine memory", 2)
 
 
 def security_of(flags: argparse.Namespace, own: Place, doors: dict[str, Place]) -> Security | None:
@@ -274,7 +276,8 @@ def seeds_of(flags: argparse.Namespace, me: Member) -> tuple[str, ...]:
     """The members that a node with an empty directory asks for the ring. Raises `Stop`."""
     if flags.bootstrap and flags.join:
         raise Stop(
-            "--bootstrap founds a cluster, --join joins an existing one: give only one of them", 2
+            "--bootstrap creates a cluster, and --join joins an existing one: give only one of them",
+            2,
         )
     seeds = read_addresses(flags.join) if flags.join else ()
     if me.address in seeds:
@@ -329,7 +332,9 @@ def main() -> None:
             run(flags)
         elif flags.command == "mark-restored":
             mark_restored(flags.directory)
-            print(f"{flags.directory} is marked: its node will not vote until it has caught up")
+            print(
+                f"{flags.directory} is marked as restored: its node will not vote until it has caught up"
+            )
         else:
             print(__version__)
     except StoreFailed as failed:

@@ -48,7 +48,7 @@ def validity_of(cert: bytes, origin: str) -> Validity:
         parsed = Certificate.load(cert)
         begins, ends = parsed.not_valid_before.timestamp(), parsed.not_valid_after.timestamp()
     except (ValueError, TypeError, OverflowError) as error:
-        raise AuthProblem(f"{origin} is no certificate") from error
+        raise AuthProblem(f"{origin} is not a certificate") from error
     return Validity(origin, int(begins), int(ends))
 
 
@@ -60,7 +60,7 @@ def read_chain(path: Path) -> list[bytes]:
     except ValueError:
         chain = []
     if not chain:
-        raise AuthProblem(f"{path} is no certificate")
+        raise AuthProblem(f"{path} is not a certificate")
     return chain
 
 

@@ -43,7 +43,7 @@ REVOKED = "this key is not in the node's list of identities"
 ASK_OPERATOR = (
     "kvctl auth ls, on the machine that has the credentials directory, shows the roles and scopes"
 )
-OTHERS = "others, which are not told one by one"
+OTHERS = "other attempts, which are not listed separately"
 
 
 class Guard:
@@ -101,7 +101,9 @@ class Guard:
         if who is None:
             self.refuse("key", f"the key {user} is revoked")
         elif who.role != Role.NODE:
-            self.refuse("role", f"{who.name} has the role {who.role}, and spoke as a member")
+            self.refuse(
+                "role", f"{who.name} has the role {who.role}, and tried to connect as a member"
+            )
         return who is not None and who.role == Role.NODE
 
     def screen(self, user: str, messages: list[Message]) -> tuple[list[Message], list[Message]]:

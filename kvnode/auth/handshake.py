@@ -41,9 +41,11 @@ class Refusals(dict[str, str]):
             self[address] = "does not list this key: it is unknown there, or revoked"
         elif value == zmq.PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH:
             self[address] = (
-                "uses no keys, and a key was given"
+                "does not use authentication, but a key was given"
                 if self._keyed
                 else "needs a key file for authentication, and none was given"
             )
         elif self._keyed and self._failures[address] >= HANGUPS:
-            self.setdefault(address, "hangs up on this key: it may be a key for another cluster")
+            self.setdefault(
+                address, "closes the connection for this key: it may be a key for another cluster"
+            )

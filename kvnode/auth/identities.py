@@ -115,7 +115,7 @@ class Identities:
 def parse_identities(text: bytes) -> Identities:
     """The identities in the text of a list. Raises `AuthProblem`."""
     if len(text) > config.AUTH_FILE_BYTES_MAX:
-        raise AuthProblem(f"a list has at most {config.AUTH_FILE_BYTES_MAX:,} bytes")
+        raise AuthProblem(f"a list of identities has at most {config.AUTH_FILE_BYTES_MAX:,} bytes")
     if text.startswith((BOM_UTF8, BOM_UTF16_LE, BOM_UTF16_BE)):
         raise AuthProblem("it begins with a byte order mark: save it as UTF-8 without one")
     identities = []
@@ -132,7 +132,7 @@ def parse_identities(text: bytes) -> Identities:
         for kind in ("name", "key", "cert"):
             value = getattr(identity, kind)
             if value and (first := first_at.setdefault((kind, value), number)) != number:
-                raise AuthProblem(f"line {number}: this {kind} stands in line {first} already")
+                raise AuthProblem(f"line {number}: this {kind} is already in line {first}")
         identities.append(identity)
     return Identities(identities)
 

@@ -77,9 +77,9 @@ def read_key(path: Path) -> CurveKey:
     try:
         key = msgspec.json.decode(read_secret(path), type=CurveKey)
     except (msgspec.MsgspecError, RecursionError, UnicodeDecodeError) as error:
-        raise AuthProblem(f"{path} is no key file of `kvctl auth new`: {error}") from None
+        raise AuthProblem(f"{path} is not a key file of `kvctl auth new`: {error}") from None
     if key.cluster_secret is not None and public_of(key.cluster_secret) != key.cluster:
-        raise AuthProblem(f"{path} is damaged: its two keys of the cluster do not belong together")
+        raise AuthProblem(f"{path} is damaged: its public and secret cluster keys do not match")
     return key
 
 
@@ -92,7 +92,9 @@ def read_secret(path: Path) -> bytes:
     by_group = status.st_uid == 0 and os.geteuid() != 0
     if status.st_mode & (0o037 if by_group else 0o077):
         mode = f"{stat.S_IMODE(status.st_mode):04o}"
-        raise AuthProblem(f"{path} has a secret, and its mode {mode} lets others in: chmod 600 it")
+        raise AuthProblem(
+            f"{path} has a secret, and its mode {mode} gives other users access: chmod 600 it"
+        )
     return content
 
 
@@ -114,7 +116,7 @@ def read_bounded(path: Path) -> tuple[bytes, os.stat_result]:
         with open(path, "rb", opener=lambda p, flags: os.open(p, flags | os.O_NONBLOCK)) as file:
             status = os.fstat(file.fileno())
             if not stat.S_ISREG(status.st_mode):
-                raise AuthProblem(f"{path} is no regular file")
+                raise AuthProblem(f"{path} is not a regular file")
             content = file.read(config.AUTH_FILE_BYTES_MAX + 1)
     except OSError as error:
         raise AuthProblem(f"cannot read {path}: {error.strerror}") from error

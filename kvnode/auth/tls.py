@@ -43,7 +43,7 @@ def server_context(cert: Path, key: Path, clients: Identities | None = None) -> 
     try:
         context.load_cert_chain(cert, key, no_passphrase)
     except OSError as error:
-        raise AuthProblem(f"{cert} and {key} are no certificate and its key: {error}") from error
+        raise AuthProblem(f"{cert} and {key} are not a certificate and its key: {error}") from error
     if clients is not None:
         context.verify_mode = ssl.CERT_REQUIRED
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # whoever has issued it
@@ -57,7 +57,7 @@ def trust(context: ssl.SSLContext, cert: bytes, origin: str) -> None:
     try:
         context.load_verify_locations(cadata=cert)
     except (ssl.SSLError, ValueError) as error:
-        raise AuthProblem(f"{origin} is no certificate") from error
+        raise AuthProblem(f"{origin} is not a certificate") from error
 
 
 def read_certificate(path: Path) -> bytes:
@@ -140,8 +140,8 @@ class TlsSocket(ssl.SSLSocket):
         try:
             _or_blocked(self.do_handshake)
         except ssl.SSLError as error:
-            why = getattr(error, "verify_message", "") or error.reason or "it left"
-            login.refuse("handshake", f"failed at TLS: {why.lower().replace('_', ' ')}")
+            why = getattr(error, "verify_message", "") or error.reason or "it disconnected"
+            login.refuse("handshake", f"failed the TLS handshake: {why.lower().replace('_', ' ')}")
             raise
         finally:
             self.budget.left_s -= time.monotonic() - began

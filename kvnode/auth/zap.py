@@ -29,7 +29,7 @@ FAILURES = {
 }
 UNFINISHED = "unfinished"
 """The cause of a handshake whose caller has just left, as a health check does. It is no refusal."""
-MALFORMED = "a connection broke the rules of the handshake"
+MALFORMED = "a connection sent an invalid handshake"
 
 
 class ZapHandler:

@@ -159,7 +159,8 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
             )
         if not WRITE_DEADLINE_MIN_MS <= self.write_deadline_ms <= WRITE_DEADLINE_MAX_MS:
             found.append(
-                f"write_deadline_ms must be {WRITE_DEADLINE_MIN_MS}..{WRITE_DEADLINE_MAX_MS}"
+                f"write_deadline_ms must be {WRITE_DEADLINE_MIN_MS}..{WRITE_DEADLINE_MAX_MS}, "
+                f"not {self.write_deadline_ms}"
             )
         if not 1 <= self.deadline_ms <= self.write_deadline_ms:
             found.append(f"deadline_ms must be 1..{self.write_deadline_ms}, not {self.deadline_ms}")
@@ -176,9 +177,15 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
                 f"page_bytes must be {PAGE_BYTES_MIN}..{PAGE_BYTES_MAX}, not {self.page_bytes}"
             )
         if self.max_transaction_bytes < TRANSACTION_BYTES_MIN:
-            found.append(f"max_transaction_bytes must be at least {TRANSACTION_BYTES_MIN}")
+            found.append(
+                f"max_transaction_bytes must be at least {TRANSACTION_BYTES_MIN}, "
+                f"not {self.max_transaction_bytes}"
+            )
         if self.request_memory_bytes < REQUEST_MEMORY_BYTES_MIN:
-            found.append(f"request_memory_bytes must be at least {REQUEST_MEMORY_BYTES_MIN}")
+            found.append(
+                f"request_memory_bytes must be at least {REQUEST_MEMORY_BYTES_MIN}, "
+                f"not {self.request_memory_bytes}"
+            )
         if not 1 <= self.background_percent <= 100:
             found.append(f"background_percent must be 1..100, not {self.background_percent}")
         if self.redis_mode not in ("strong", "quorum", "eventual"):

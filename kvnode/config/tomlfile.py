@@ -31,7 +31,7 @@ _TOO_DEEP = f"tables and arrays are nested more than {TOML_DEPTH_MAX} deep"
 _LOOKALIKES = {
     "\u201c\u201d\u201e\u2018\u2019": 'a typographic quote: write a plain "',
     "\u00a0\u202f\u2009\u3000": "a no-break or wide space: write a plain one",
-    "\u200b\u200e\u200f\u2060": "an invisible character: type the line anew",
+    "\u200b\u200e\u200f\u2060": "an invisible character: retype the line",
     "\u2013\u2212": "a typographic dash: write a plain -",
 }
 """Characters that word processors and web pages put in, and that look right in an editor."""

@@ -38,7 +38,7 @@ def look_up(address: str) -> tuple[str, ...]:
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except UnicodeError as error:
-        raise socket.gaierror(socket.EAI_NONAME, "this cannot be the name of a host") from error
+        raise socket.gaierror(socket.EAI_NONAME, "this is not a valid host name") from error
     hosts = sorted((str(place[0]) for *_, place in found), key=lambda number: ":" in number)
     numbers = tuple(dict.fromkeys(f"[{h}]:{port}" if ":" in h else f"{h}:{port}" for h in hosts))
     _answers[address] = numbers

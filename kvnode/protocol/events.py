@@ -20,6 +20,7 @@ KIND_LABELS = {
     "amnesia": "resync",
     "branch": "forced",
     "decree": "consensus",
+    "founding": "bootstrap",
     "nonsense": "invalid",
     "outside": "join",
     "relieved": "load",

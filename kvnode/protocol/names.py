@@ -57,7 +57,7 @@ def read_address(text: str) -> str:
     host, _, port = plain.rpartition(":")
     if ":" in host and not host.startswith("["):
         raise NotAnAddress(
-            f"{text!r} is not HOST:PORT: an IPv6 address stands in brackets, as in [::1]:7001"
+            f"{text!r} is not HOST:PORT: write an IPv6 address in brackets, as in [::1]:7001"
         )
     if not (host in ANYWHERE or _HOST.fullmatch(host)) or not (
         _PORT.fullmatch(port) and 1 <= int(port) <= 65535

@@ -39,13 +39,13 @@ FLAGS = {
     "data": Flag(None, "Data directory (not for --engine memory)."),
     "bootstrap": Flag("", "n1=HOST:PORT,n2=...: the first members; the same text on each."),
     "join": Flag("", "HOST:PORT,...: existing members of the cluster to join."),
-    "cluster": Flag("", "Name of the cluster (local, unless it joins one)."),
+    "cluster": Flag("", "Name of the cluster (default: local, or the one joined)."),
     "n": Flag(3, "Replicas of each key (default: 3)."),
     "q": Flag(256, "Partitions: a power of two, 16..16384 (default: 256)."),
-    "placement": Flag("spread", "Of a new cluster: spread (default) or groups."),
-    "host_label": Flag("", "Its host. Replicas are kept on different hosts."),
-    "rack": Flag("", "Its rack or zone. Replicas are spread over racks."),
-    "weight": Flag(1, "Its share of the data (default: 1)."),
+    "placement": Flag("spread", "Placement of a new cluster: spread (default) or groups."),
+    "host_label": Flag("", "This node's host. Replicas are kept on different hosts."),
+    "rack": Flag("", "This node's rack or zone. Replicas are spread over racks."),
+    "weight": Flag(1, "This node's relative share of the data (default: 1)."),
     "redis": Flag("", "HOST:PORT for Redis clients (default: none)."),
     "advertise_redis": Flag("", "HOST:PORT announced to Redis clients."),
     "memcached": Flag("", "HOST:PORT for memcached clients (default: none)."),
@@ -53,8 +53,8 @@ FLAGS = {
     "dynamodb": Flag("", "HOST:PORT for DynamoDB clients (default: none)."),
     "advertise_dynamodb": Flag("", "HOST:PORT announced to DynamoDB clients."),
     "metrics": Flag("", "HOST:PORT for /metrics, /healthz and /readyz (default: none)."),
-    "engine": Flag("sqlite", "sqlite (default), rocksdb or memory."),
-    "durability": Flag("fsync", "fsync (default), os or none."),
+    "engine": Flag("sqlite", "Storage engine: sqlite (default), rocksdb or memory."),
+    "durability": Flag("fsync", "Durability of a commit: fsync (default), os or none."),
     "allow_faults": Flag(False, "Allow fault injection on this node."),
     "insecure_listen": Flag(False, "Listen beyond loopback, without authentication."),
     "key": Flag(None, "This node's key file, from `kvctl auth new --role node`."),
@@ -65,7 +65,7 @@ FLAGS = {
     "tls_key": Flag(None, "The private key of --tls-cert (PEM)."),
     "config": Flag(None, "A TOML file of flags and settings."),
     "log_file": Flag(None, "Log here instead of stderr. SIGHUP reopens it."),
-    "log_level": Flag("info", "debug, info (default), warning or error."),
+    "log_level": Flag("info", "Lowest level to log: debug, info (default), warning or error."),
 }
 
 
@@ -94,7 +94,7 @@ def command_line() -> argparse.ArgumentParser:
     line.add_argument("--version", action="version", version=f"kvnode {__version__}")
     commands = line.add_subparsers(dest="command", title="commands", required=True)
     commands.add_parser("version", help="Print the version.")
-    about = "Declare that a stopped node's data directory was put back from a copy."
+    about = "Declare that a stopped node's data directory was restored from a copy."
     effect = f"{about} The node then does not vote until it has caught up with the others."
     restored = commands.add_parser("mark-restored", help=about, description=effect)
     restored.add_argument("directory", metavar="DIR", type=Path, help="The data directory.")
@@ -169,7 +169,7 @@ def _of_environment(environment: Mapping[str, str], defaults: Mapping[str, Any])
             else:
                 found[name] = Path(text) if default is None else text
         except (KeyError, ValueError):
-            wanted = "true or false" if isinstance(default, bool) else "a whole number of 64 bits"
+            wanted = "true or false" if isinstance(default, bool) else "a 64-bit whole number"
             raise BadFlag(f"{variable} must be {wanted}, not {text[:80]!r}") from None
     return found
 

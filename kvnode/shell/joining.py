@@ -94,12 +94,12 @@ def ask_for_ring(
         for seed, why in refusals.items():
             raise CannotJoin(f"cannot join: the node at {seed} {why}. See --key and --identities")
         text = (
-            "speaks another version of the protocol"
+            "uses another version of the protocol"
             if other
             else "no node of a cluster answers there"
         )
         raise CannotJoin(
-            f"cannot join by way of {', '.join(seeds)}: {text}. Is the address right, and is it up?"
+            f"cannot join through {', '.join(seeds)}: {text}. Check the address, and that the node is running"
         )
     finally:
         context.destroy(0)
@@ -113,7 +113,7 @@ def may_stand_outside(ring: Ring, name: str, address: str, cluster: str) -> None
     """
     if cluster and ring.cluster != cluster:
         raise CannotJoin(
-            f"the nodes named by --join are of cluster {ring.cluster!r}, not {cluster!r}"
+            f"the nodes named by --join belong to cluster {ring.cluster!r}, not {cluster!r}"
         )
     for member in ring.members:
         if member.id == name and member.address != address:
@@ -234,7 +234,9 @@ class Founding:
                 )
                 self._transport.strangers.warn(other, now)
             elif problem := differing_flags(self._mine, ring, f"cluster {ring.label}"):
-                raise CannotJoin(f"the cluster exists, and was founded with other flags: {problem}")
+                raise CannotJoin(
+                    f"the cluster exists, and was bootstrapped with other flags: {problem}"
+                )
             else:
                 self.existed = True
                 return ring

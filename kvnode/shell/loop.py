@@ -337,7 +337,7 @@ class Loop:
         if self._doors is not None:
             self._doors.stop()
         if self._monitor is not None:
-            self._monitor.phase = "it stops"
+            self._monitor.phase = "it is stopping"
 
     def _finish(self) -> bool:
         """Whether all that was begun is answered, and no client is still reading a long reply."""

@@ -63,7 +63,9 @@ class KeyFiles(NamedTuple):
         if (self.tls_cert is None) != (self.tls_key is None):
             return "--tls-cert and --tls-key go together"
         if self.tls_cert is not None and self.key is None:
-            return "--tls-cert needs --key and --identities: TLS alone keeps nobody out"
+            return (
+                "--tls-cert needs --key and --identities: TLS alone does not authenticate clients"
+            )
         return ""
 
     def exposure(self, host: str, doors: Mapping[str, str], *, insecure_listen: bool) -> str:
@@ -72,7 +74,7 @@ class KeyFiles(NamedTuple):
         """
         if self.key is not None and self.tls_cert is None and MEMCACHED in doors:
             return (
-                "on a secured node, memcached clients are known by their TLS certificates: "
+                "on a secured node, memcached clients are identified by their TLS certificates: "
                 "add --tls-cert and --tls-key, or leave out --memcached"
             )
         unprotected = [*doors.values()] if self.key is not None else [host, *doors.values()]
@@ -82,7 +84,7 @@ class KeyFiles(NamedTuple):
         lacks, flags = (
             ("passwords would cross the network in the clear", "--tls-cert and --tls-key")
             if self.key is not None
-            else ("this node has no keys", "--key and --identities (kvctl auth new)")
+            else ("this node has no credentials", "--key and --identities (kvctl auth new)")
         )
         return (
             f"{beyond} can be reached from outside this machine, and {lacks}: add {flags}, "
@@ -267,7 +269,7 @@ class Security:
         """Reload changed TLS files once two polls agree: certificate and key are written one by one."""
         before, self._tls_seen = self._tls_seen, self._files.tls_version()
         if before == self._tls_seen and before != self._tls_read:
-            LOG.info("the TLS files have changed, and are read again", extra={"kind": "keys"})
+            LOG.info("the TLS files have changed, and are being reloaded", extra={"kind": "keys"})
             self._problems = [text for text in self._problems if TLS_FILES not in text]
             self._reload_tls()
 
@@ -289,7 +291,7 @@ class Security:
         if key.cluster == self.key.cluster:
             return key
         # A bound socket of ZeroMQ keeps the key with which it answers.
-        why = f"{self._files.key} has another key of the cluster: restart this node to take it"
+        why = f"{self._files.key} has a different cluster key: restart this node to use it"
         self._keep("key of this node", AuthProblem(why))
         return self.key
 

@@ -127,10 +127,10 @@ def serve(launch: Launch, engine: Engine, log: logging.Logger) -> bool:
     """
     me, address, boot = launch.me.id, launch.me.address, engine.identity.boot
     if engine.identity.ring is not None:
-        text = "the data directory decides: the ring in it is used, the flags are not"
+        text = "using the ring in the data directory; --bootstrap and --join are ignored"
         log.info(text, extra={"kind": "start"})
     elif launch.seeds:
-        launch.set_phase("it asks the members of --join for the ring")
+        launch.set_phase("it is asking the members of --join for the ring")
         save_first_ring(engine, lambda: join(launch))
     if launch.security is not None:
         launch.security.tell_of_certificate()
@@ -138,8 +138,8 @@ def serve(launch: Launch, engine: Engine, log: logging.Logger) -> bool:
     try:
         if engine.identity.ring is None:
             # Whoever starts the founders one after the other must not wait for the first one.
-            notify_ready("waits for the other founders")
-            launch.set_phase("it waits for the other founders")
+            notify_ready("waiting for the other bootstrap nodes")
+            launch.set_phase("it is waiting for the other bootstrap nodes")
             save_first_ring(engine, lambda: found_cluster(launch, transport, log))
         ring, transport.generation = settle_ring(launch.me, engine, log)
         transport.join_ring(ring)
@@ -153,7 +153,7 @@ def serve(launch: Launch, engine: Engine, log: logging.Logger) -> bool:
         assert loop.recorder is not None
         loop.recorder.start()
         loop.run()
-        launch.set_phase("it stops")
+        launch.set_phase("it is stopping")
         if loop.failure:
             end_soon()
             tell_end(log, loop.failure)
@@ -363,9 +363,9 @@ def found_cluster(launch: Launch, transport: Transport, log: logging.Logger) -> 
         and not is_loopback(parse_address(launch.me.address)[0])
     ):
         text = (
-            f"{launch.me.id} FOUNDS A NEW CLUSTER OF ONE, {ring.label}: its data directory is empty, "
+            f"{launch.me.id} creates a NEW SINGLE-NODE CLUSTER, {ring.label}: its data directory is empty, "
             "and it has neither --bootstrap nor --join. If it is a member of another cluster, stop "
-            "it, and see whether its disk is mounted"
+            "it, and check that its disk is mounted"
         )
         log.warning("%s", text, extra={"kind": "start"})
     return ring

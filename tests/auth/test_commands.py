@@ -49,10 +49,10 @@ def test_keys_are_made_listed_and_revoked(kvctl: Kvctl, tmp_path: Path) -> None:
         ("new ../x", "", 2, "cannot be a name"),
         ("new bob --role root", "", 2, "--role must be one of"),
         ("new bob --role node --password", "", 2, "a key only"),
-        ("new bob --cert {keys}/identities", "", 9, "is no certificate"),
+        ("new bob --cert {keys}/identities", "", 9, "is not a certificate"),
         ("new bob", "bob.key", 7, "is not overwritten"),
         ("new bob", "identities", 9, "line 1"),
-        ("new bob", "cluster.secret", 9, "is no key file"),
+        ("new bob", "cluster.secret", 9, "is not a key file"),
         ("rm bob --yes", "", 5, "has no identity bob"),
     ],
 )

@@ -44,8 +44,8 @@ def test_a_list_has_names_roles_credentials_and_comments() -> None:
         ("bob read cert=YXBw#hunter2 db=1", "a # is inside a word"),
         ("bob\xa0read cert=YXBw", "no-break space"),
         ("bob#2 read cert=YXBw", "a # is inside a word"),
-        (f"bob admin {KEY}", "this key stands in line 1 already"),
-        (f"ann read password={'0' * 64}", "this name stands in line 1 already"),
+        (f"bob admin {KEY}", "this key is already in line 1"),
+        (f"ann read password={'0' * 64}", "this name is already in line 1"),
     ],
 )
 def test_a_wrong_line_is_named_and_not_repeated(line: str, why: str) -> None:
@@ -105,7 +105,7 @@ def test_a_key_file_of_format_1_opens_and_shows_no_secret(tmp_path: Path) -> Non
 @pytest.mark.parametrize("mode", [0o644, 0o604, 0o620])
 def test_a_key_file_that_others_can_reach_is_refused(tmp_path: Path, mode: int) -> None:
     key_file(tmp_path / "k", mode)
-    with pytest.raises(AuthProblem, match=f"mode {mode:04o} lets others in: chmod 600"):
+    with pytest.raises(AuthProblem, match=f"mode {mode:04o} gives other users access: chmod 600"):
         read_key(tmp_path / "k")
 
 
@@ -115,7 +115,7 @@ def test_every_cut_of_a_key_file_is_refused(tmp_path: Path) -> None:
     whole = path.read_bytes()
     for content in [*(whole[:end] for end in range(len(whole))), b"[" * 100_000, b'{"\xff":1}']:
         path.write_bytes(content)
-        with pytest.raises(AuthProblem, match="is no key file"):
+        with pytest.raises(AuthProblem, match="is not a key file"):
             read_key(path)
 
 
@@ -124,7 +124,12 @@ def test_a_list_that_others_can_write_or_that_is_no_small_file_is_refused(tmp_pa
     (tmp_path / "open").chmod(0o666)
     (tmp_path / "large").write_bytes(b"\n" * (config.AUTH_FILE_BYTES_MAX + 1))
     os.mkfifo(tmp_path / "pipe")
-    whys = {"open": "others can add", "large": "larger", "pipe": "no regular", "no": "cannot read"}
+    whys = {
+        "open": "others can add",
+        "large": "larger",
+        "pipe": "not a regular",
+        "no": "cannot read",
+    }
     for name, why in whys.items():
         with pytest.raises(AuthProblem, match=why):
             read_identities(tmp_path / name)

@@ -122,7 +122,7 @@ def test_the_operator_needs_no_flag_and_each_order_is_logged_with_the_name(secur
         and event["fields"]["action"].startswith("PauseRepair")
         for event in kvctl("events", "--kind", "audit", "-o", "json").json["events"]
     )
-    assert secure.logged("admin ordered PauseRepair")
+    assert secure.logged("admin_action") and secure.logged("PauseRepair")
 
 
 def test_a_reader_reads_and_is_refused_the_rest_with_exit_8(secure: Secure) -> None:
@@ -269,7 +269,7 @@ def test_http_tls_and_silence_at_every_port_are_told_nothing_and_closed(secure: 
         assert not any(word in told for word in (b"local", b"PONG", b"VERSION", b"+OK"))
     assert secure.kvctl("exists", "smuggled").code != 0
     assert secure.cluster.running() == ["n1", "n2", "n3"]
-    assert secure.logged("failed at TLS: http request")
+    assert secure.logged("failed the TLS handshake: http request")
 
 
 def test_sighup_takes_a_renewed_certificate_and_keeps_the_old_one_for_a_broken_one(
@@ -353,12 +353,12 @@ def test_a_node_is_added_and_restarted_with_the_clusters_key(secure: Secure) -> 
     ("flags", "code", "why"),
     [
         ("--key {k}/nodes.key", 2, "go together"),
-        ("--tls-cert {c} --tls-key {t}", 2, "TLS alone keeps nobody out"),
+        ("--tls-cert {c} --tls-key {t}", 2, "TLS alone does not authenticate"),
         ("--key {k}/admin.key --identities {k}/identities", 8, "a client's key"),
         ("--key {k}/identities --identities {k}/identities", 8, "chmod 600"),
-        ("{keyed} --memcached 127.0.0.1:{p}", 8, "known by their TLS certificates"),
+        ("{keyed} --memcached 127.0.0.1:{p}", 8, "identified by their TLS certificates"),
         ("{keyed} --redis 192.0.2.1:{p}", 8, "passwords would cross the network in the clear"),
-        ("{keyed} --tls-cert {t} --tls-key {t}", 8, "no certificate and its key"),
+        ("{keyed} --tls-cert {t} --tls-key {t}", 8, "not a certificate and its key"),
         ("--join 127.0.0.1:{n}", 1, "needs a key"),
     ],
 )

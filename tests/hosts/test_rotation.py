@@ -92,6 +92,6 @@ def test_every_credential_is_changed_and_a_stolen_host_shut_out_under_load(site:
         kept = set(op.sh(f"kvctl scan probe:{way}: -o name").split())
         assert len(kept) >= len([w for w in site.writes(way, 0) if not w.problem])
     thief = hosts[2].run("env", "KVCTL_KEY=kv/n3.key", "kvctl", "status", "--connect", "kv1:7001")
-    assert thief.returncode == 8 and "hangs up on this key" in thief.stderr
+    assert thief.returncode == 8 and "closes the connection for this key" in thief.stderr
     # A client that knows the stolen secret alone takes no member for one of its cluster.
     assert op.run("env", "KVCTL_KEY=first.key", "kvctl", "status").returncode == 8

@@ -157,7 +157,7 @@ class Campaign:
             return
         check = self.kvctl("check").text
         stuck = [set(r.damage.stuck) for r in self.client.admin.status().reports if r.id in victims]
-        both_refill = len(self.logged("may have lost rows") - refills_before) == 2
+        both_refill = len(self.logged("rows_missing") - refills_before) == 2
         assert both_refill or (len(stuck) == 2 and stuck[0] & stuck[1]), check
         assert "kvctl repair waive" in check
         self.seen["waived by the test"] += 1
@@ -167,7 +167,7 @@ class Campaign:
     def round(self, number):
         rng, beside = self.rng, BESIDE[number % len(BESIDE)]
         victims = rng.sample(NODES, rng.choice([1, 1, 2]))
-        refills = self.logged("may have lost rows")
+        refills = self.logged("rows_missing")
         hits = {
             node: [damage(self.home(node) / "data/table.db", rng) for _ in range(rng.randint(1, 4))]
             for node in victims
@@ -213,8 +213,8 @@ def test_random_damage_heals_and_no_answer_is_wrong(kvctl, tmp_path):
             load.client.close()
         campaign.client.close()
     campaign.run("wait converged --timeout 55s")
-    assert campaign.seen["waived by the test"] or not campaign.logged("accepted the loss").total()
-    for text in ("the table is rebuilt", "may have lost rows", "every damaged key"):
+    assert campaign.seen["waived by the test"] or not campaign.logged("_waived").total()
+    for text in ("table_rebuilt", "rows_missing", "keys_repaired"):
         campaign.seen[text] = campaign.logged(text).total()
     print(dict(sum((load.done for load in campaign.loads), campaign.seen)))
 

@@ -19,6 +19,7 @@ from kvctl import Client
 from kvctl.client.errors import Indeterminate, Invalid, Refused, Unavailable
 from kvctl.facts.faults import Told
 from kvctl.operate import nodefaults
+from kvnode.protocol.events import FAULT_EXPIRED
 from kvnode.protocol.faults import Fault, SetFault
 from kvnode.protocol.messages import ClusterReport, NodeReport, PeerView, Status
 from kvnode.protocol.ring import hash_slot, shift_of
@@ -273,7 +274,7 @@ def test_a_disk_that_fails_stops_the_node_as_a_real_one_does(
     assert client.put(key, b"v", w=2).acked >= 2
 
     assert cluster.processes[N3].wait(20) == 1
-    assert "injected" in cluster.log(N3).splitlines()[-1]
+    assert "node_failed_by_fault" in cluster.log(N3).splitlines()[-1]
     assert client.put(key, b"v2", w=2).acked >= 2
     acknowledged.update({key: b"v2", kept: b"kept"})
     cluster.start(N3)
@@ -308,7 +309,10 @@ def test_a_fault_ends_though_its_console_is_gone(cluster: Cluster, client: Clien
     until(lambda: not faults(client).each(), "the end")
 
     assert time.monotonic() - begun > 1.9
-    until(lambda: f"{told['id']} drop is over" in cluster.log(N1), "a word in the log")
+    until(
+        lambda: FAULT_EXPIRED(id=told["id"], fault="drop").text in cluster.log(N1),
+        "a word in the log",
+    )
 
 
 def test_what_is_set_in_part_is_taken_back(

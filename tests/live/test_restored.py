@@ -56,7 +56,7 @@ def test_a_restored_directory_answers_nothing_old_and_is_made_whole(tmp_path: Pa
                     except KvError as error:
                         answers.add(type(error))
                 time.sleep(0.005)  # a refusal comes at once, and the nodes need the processor
-                if not recognised and "is an old copy" in cluster.log("n1"):
+                if not recognised and "disk_outdated" in cluster.log("n1"):
                     recognised = time.monotonic()
                 assert time.monotonic() - begun < WITHIN_S, (
                     f"never recognised: {cluster.log('n1')[-2000:]}"
@@ -100,7 +100,7 @@ def test_a_marked_directory_does_not_vote_while_its_only_witness_is_down(tmp_pat
                 with pytest.raises(KvError):
                     client.get("s", mode="strong")
             cluster.stop("n1")
-        assert cluster.log("n1").count("is marked as restored") == 1
+        assert cluster.log("n1").count("disk_restored") == 1
 
 
 def test_a_node_that_would_start_a_second_cluster_warns_once_it_has_peers(

@@ -62,7 +62,7 @@ def test_every_flag_means_the_same_in_all_three_places(name: str, tmp_path: Path
         ("host-label = 'a'", {}, "did you mean `host_label`"),
         ("weight = 'two'", {}, "weight: Expected `int`"),
         ("config = 'other.toml'", {}, "unknown key `config`"),
-        ("", {"KVNODE_WEIGHT": "two"}, "KVNODE_WEIGHT must be a whole number"),
+        ("", {"KVNODE_WEIGHT": "two"}, "KVNODE_WEIGHT must be a 64-bit whole number"),
         ("", {"KVNODE_INSECURE_LISTEN": "maybe"}, "must be true or false"),
         ("", {"KVNODE_MAX_PAIR_BYTES": "0"}, "^max_pair_bytes must be 1"),
         ("", {"KVNODE_NAME": ""}, "--name is required"),

@@ -13,7 +13,7 @@ import pytest
 
 from kvctl import Client, KvError, NoEndpoint
 from kvnode.core.placement.founding import found
-from kvnode.protocol.events import NODE_REMOVED
+from kvnode.protocol.events import ADDRESS_CHANGED, NODE_REMOVED
 from kvnode.protocol.requests import ChangeKind
 from kvnode.protocol.ring import Member
 from kvnode.protocol.topology import Founder
@@ -58,11 +58,11 @@ def test_two_clusters_founded_by_the_same_flags_are_two_clusters(nodes: Nodes) -
         kv.put("old", b"v", w="all")
     nodes.stop(*nodes.processes)
     nodes.found()
-    assert "wrong node" not in nodes.log("n2") + nodes.log("n3")
+    assert "address_conflict" not in nodes.log("n2") + nodes.log("n3")
 
     nodes.stop("n1")
     nodes.start("n1", disk="n1-old")
-    nodes.logged("n2", f"the wrong node answers at {nodes.at['n1']}")
+    assert nodes.at["n1"] in nodes.logged("n2", "address_conflict")["text"]
     with Client(",".join(nodes.at.values()), 10) as kv:
         assert not list(kv.scan())
         kv.put("new", b"v")
@@ -72,7 +72,7 @@ def test_two_clusters_founded_by_the_same_flags_are_two_clusters(nodes: Nodes) -
     assert wrong.wait(START_S) == 1
     assert "-n is 2 on n1, and 3 on cluster local" in nodes.log("wrong")
     nodes.start("n1", "--bootstrap", nodes.bootstrap, disk="new")
-    nodes.logged("new", "is new")
+    nodes.logged("new", "disk_new")
     with Client(nodes.at["n2"], 10) as kv:
         assert eventually(lambda: all(kv.admin.status().reports))
         assert kv.get("new").value == b"v"
@@ -85,7 +85,7 @@ def test_a_node_that_founds_unasked_beyond_loopback_warns_and_is_reached_where_i
     (door,) = free_ports(1)
     flags = "--advertise", "kv.invalid:7001", "--redis", f"127.0.0.1:{door}"
     nodes.start("n1", *flags, "--advertise-redis", "kv.invalid:6379")
-    assert nodes.logged("n1", "FOUNDS A NEW CLUSTER OF ONE")["level"] == "warning"
+    assert nodes.logged("n1", "NEW SINGLE-NODE CLUSTER")["level"] == "warning"
     nodes.logged("n1", "serves kv.invalid:7001")
     with socket.create_connection(("127.0.0.1", door), 10) as redis:
         redis.sendall(b"CLUSTER SLOTS\r\n")
@@ -101,7 +101,7 @@ def test_a_member_moves_with_its_disk_and_a_clone_of_it_is_refused(nodes: Nodes)
         shutil.copytree(nodes.home / "n3", nodes.home / "clone")
         moved = free_address()
         nodes.start("n3", "--bootstrap", nodes.bootstrap, at=moved)
-        nodes.logged("n3", f"n3 has moved to {moved}")
+        nodes.logged("n3", ADDRESS_CHANGED(node="n3", address=moved).text)
         nodes.wait_whole()
 
         assert nodes.start("n3", disk="clone").wait(START_S) == 1

@@ -23,6 +23,7 @@ from kvctl.render.cluster import status_view
 from kvnode.protocol import messages as m
 from kvnode.protocol.authors import Author
 from kvnode.protocol.codec import NODE, Greeting, encode_batches, encode_greeting
+from kvnode.protocol.events import PEER_RESTARTED
 from kvnode.protocol.reports import PeerView, Setting
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import STRONG, NodeId
@@ -49,7 +50,7 @@ def test_a_stranger_at_the_address_of_a_member_costs_no_write_and_is_named(
         earlier.put("first", b"v", mode="strong")
         prod.stop("n3")
         prod.start("n3", disk="empty")
-        prod.logged("empty", "looks for its member n3")
+        prod.logged("empty", "foreign_peer")
         with Client(prod.at["n1"], 10) as later, Client(everybody, 10) as of_all:
             for i, key in enumerate(keys):
                 assert (earlier, later, of_all)[i % 3].put(
@@ -60,10 +61,10 @@ def test_a_stranger_at_the_address_of_a_member_costs_no_write_and_is_named(
             ) as raised:
                 later.get("first", via="n3")
             assert "restart this program" in raised.value.hint
-            assert "with --join" in prod.log("empty")
+            assert "foreign_peer_at_lone_node" in prod.log("empty")
 
     named = f"the wrong node answers at {prod.at['n3']}, the address of n3: n3 of cluster local"
-    assert prod.logged("n1", named)["level"] == "warning"
+    assert prod.logged("n1", "address_conflict")["level"] == "warning"
     check = kvctl("check", "--connect", everybody)
     assert (check.code, f"[FAIL] addresses: {named}" in check.text) == (11, True), check.text
     assert "next: start kvnode on the host of n3" in check.text
@@ -101,7 +102,7 @@ def test_a_member_of_another_protocol_is_named_in_the_log(prod: Nodes) -> None:
         old.send(next(encode_batches(greeting, [m.Beat(m.Alive(NodeId("n2"), 99, 1))])))
         line = prod.logged("n1", "n2 knows member protocol 1, and this node knows 3 to 7")
         assert line["level"] == "warning"
-        assert "incarnation 99" not in prod.log("n1")
+        assert PEER_RESTARTED(node="n2", incarnation=99).text not in prod.log("n1")
 
 
 # ---- without processes -------------------------------------------------------------------------

@@ -171,7 +171,7 @@ def test_listeners_errors_and_differing_settings_have_metrics(watched: Watched) 
 def test_probes_hold_through_a_ring_change_and_the_loss_of_the_quorum(watched: Watched) -> None:
     """A node is not ready before it has joined, nor after a start until others have answered it."""
     watched.run("node add n4")
-    assert get(watched.port(4), "/readyz") == (503, "it is no member: kvctl cluster join\n")
+    assert get(watched.port(4), "/readyz") == (503, "it is not a member: kvctl cluster join\n")
     for line in ("join n4", "plan", "commit --yes"):
         watched.run(f"cluster {line}")
 
@@ -304,7 +304,7 @@ def test_a_founder_that_waits_is_alive_and_says_why_it_is_not_ready(tmp_path: Pa
     (port,) = free_ports(1)
     with running(tmp_path) as nodes:
         nodes.start("n1", "--bootstrap", nodes.bootstrap, "--metrics", f"127.0.0.1:{port}")
-        waits = (503, "it waits for the other founders\n")
+        waits = (503, "it is waiting for the other bootstrap nodes\n")
         assert eventually(lambda: get(port, "/readyz") == waits, START_S)
         assert get(port, "/healthz")[0] == 200
         assert "kvnode_ready 0.0" in get(port, "/metrics")[1]

@@ -66,7 +66,9 @@ def test_the_node_says_when_it_serves_survives_a_reload_and_stops_well(tmp_path:
     for first in (True, False):
         with service(tmp_path, f'listen = "{address}"') as (node, manager):
             if first:
-                assert manager.recv(4096) == b"READY=1\nSTATUS=waits for the other founders"
+                assert (
+                    manager.recv(4096) == b"READY=1\nSTATUS=waiting for the other bootstrap nodes"
+                )
             assert manager.recv(4096) == f"READY=1\nSTATUS=n1 serves {address}".encode()
             node.send_signal(signal.SIGHUP)
             with Client(address, 30) as kv:

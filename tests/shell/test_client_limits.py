@@ -11,8 +11,9 @@ from random import Random
 from unittest.mock import patch
 
 from kvnode import config
-from kvnode.protocol.events import SLOW_SUBSCRIBERS_CLOSED
+from kvnode.protocol.events import FILES_RUNNING_OUT, SLOW_SUBSCRIBERS_CLOSED
 from tests.conftest import eventually
+from tests.harness.events import says
 from tests.harness.fronts.redis_server import pack_command
 from tests.harness.shell.served import ServedNode
 from tools.live.procs import Cluster, free_ports
@@ -96,4 +97,4 @@ def test_leaked_connections_leave_room_for_kvctl_and_the_lua_process(tmp_path: P
         nodes.wait_up()
         leaked[0].sendall(b'EVAL "return 7" 0\r\n')
         assert leaked[0].recv(100) == b":7\r\n"
-        assert eventually(lambda: "open files are running out" in nodes.log("n1"))
+        assert eventually(lambda: says(nodes.log("n1"), FILES_RUNNING_OUT))

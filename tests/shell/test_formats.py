@@ -118,7 +118,7 @@ def test_a_wrong_key_count_corrects_itself_beside_writes(tmp_path, monkeypatch):
     ("owner", "name", "value", "message"),
     [
         (sqlite3, "sqlite_version_info", (3, 22, 0), "needs 3.24.0 or newer"),
-        (DiskSpace, "free_bytes", lambda _: 1_000, "free bytes to go from format 4 to 7"),
+        (DiskSpace, "free_bytes", lambda _: 1_000, "free bytes to migrate from format 4 to 7"),
     ],
 )
 def test_an_old_library_or_a_full_disk_leaves_the_format_as_it_is(

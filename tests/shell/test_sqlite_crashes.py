@@ -89,7 +89,7 @@ def test_a_log_cut_anywhere_is_an_earlier_turn_or_refused(tmp_path: Path) -> Non
             with opening(copy) as engine:
                 turn_found(engine)
         except StoreFailed as refused:
-            assert "hole in the log" in str(refused)
+            assert "gap in the commit log" in str(refused)
 
 
 def test_writes_not_yet_durable_do_not_reach_the_table(tmp_path: Path) -> None:

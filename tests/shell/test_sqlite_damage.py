@@ -273,7 +273,7 @@ def test_a_wal_that_rotted_in_its_middle_is_refused(tmp_path: Path) -> None:
             "UPDATE log SET batch = (SELECT batch FROM log WHERE n = 2) WHERE n = 3",
             "batch 3, it fails",
         ),
-        ("log.db", "UPDATE log SET batch = 'text' WHERE n = 3", "batch 3, it is cut short"),
+        ("log.db", "UPDATE log SET batch = 'text' WHERE n = 3", "batch 3, it is truncated"),
         (
             "table.db",
             f"REPLACE INTO meta VALUES ('mark', x'{encode_meta('mark', b'400').hex()}')",
@@ -294,7 +294,7 @@ def test_a_hole_in_the_log_is_never_skipped(file: str, sql: str, says: str, tmp_
     edit(tmp_path / "n1" / file, sql)
 
     with pytest.raises(
-        StoreFailed, match=rf"hole in the log .*{says}.*start the node with an empty one"
+        StoreFailed, match=rf"gap in the commit log .*{says}.*start the node with an empty one"
     ):
         opened(tmp_path / "n1")
 
@@ -322,7 +322,9 @@ def test_a_lost_or_foreign_file_is_noticed(tmp_path: Path) -> None:
 
     for name in ("log.db", "table.db"):
         for source in (None, tmp_path / "other", tmp_path / "old"):
-            with pytest.raises(StoreFailed, match=r"hole in the log|is not the one that|belongs"):
+            with pytest.raises(
+                StoreFailed, match=r"gap in the commit log|is not the one that|belong"
+            ):
                 opened(damaged(name, source)).close()
 
 

@@ -345,7 +345,7 @@ def test_a_commit_that_never_returns_has_failed_for_good(
     with closing(sqlite3.connect(tmp_path / "n1" / "log.db", isolation_level=None)) as other:
         other.execute("BEGIN IMMEDIATE")
         engine.submit(1, {b"a": held(b"1")})
-        with pytest.raises(StoreFailed, match="not returned"):
+        with pytest.raises(StoreFailed, match="not finished"):
             wait(engine, 1)
         began = time.monotonic()
         engine.close()

@@ -279,6 +279,7 @@ def _show_lines(ctl: Ctl, lines: list[str]) -> None:
     import sys
 
     from kvctl.output import Table, View, show
+    from kvnode.protocol.events import kind_label
 
     objects: list[Object] = []
     for line in lines:
@@ -288,7 +289,10 @@ def _show_lines(ctl: Ctl, lines: list[str]) -> None:
             entry = {"text": line.rstrip("\n")}
         objects.append(entry if isinstance(entry, dict) else {"text": line.rstrip("\n")})
     names = ("at", "level", "kind", "text")
-    rows = tuple(tuple(show(str(o.get(n, "-"))) for n in names) for o in objects)
+    shown = objects
+    if ctl.form in ("table", "wide"):
+        shown = [{**o, "kind": kind_label(str(o.get("kind", "-")))} for o in objects]
+    rows = tuple(tuple(show(str(o.get(n, "-"))) for n in names) for o in shown)
     table = Table(tuple(n.upper() for n in names), rows)
     if ctl.form in ("table", "wide") and not ctl.shared.header:
         print("\n".join("  ".join(row) for row in rows) if rows else "", end="\n" if rows else "")

@@ -27,6 +27,7 @@ from kvctl.console.text.facts import fact_lines, figure_lines, sight_lines
 from kvctl.console.widgets.pane import Pane
 from kvctl.console.widgets.tones import Line
 from kvctl.output import show
+from kvnode.protocol.events import kind_label
 from kvnode.protocol.requests import Event
 
 LOG_BYTES = 16_384
@@ -141,6 +142,6 @@ def _log_line(line: str) -> Line:
     return (
         (f"{str(entry.get('at', ''))[11:19]} ", "dim"),
         (f"{level:<8}", LEVELS.get(level.upper(), "dim")),
-        (f"{entry.get('kind', '')!s:<10} ", "accent"),
+        (f"{kind_label(str(entry.get('kind', ''))):<10} ", "accent"),
         str(entry.get("text", "")),
     )

@@ -418,7 +418,7 @@ class AntiEntropy:
     def _done(self, exchange: Exchange) -> None:
         """Both sides hold the same. The exchange counts once what this node merged is durable."""
         if exchange.skipped:
-            return self._fail(exchange, f"{exchange.skipped} records could not be taken in")
+            return self._fail(exchange, f"{exchange.skipped} records could not be stored")
         exchange.step = "done"
         self._wait(exchange)
         over = ExchangeDone(exchange.rid, self._epoch(exchange), exchange.partition)

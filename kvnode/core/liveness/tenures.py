@@ -254,7 +254,7 @@ class Tenures:
         if sender in self.confirmed:
             return self._accuse(
                 sender,
-                f"{sender} has heard another process speak as {local.me} since this one began: one "
+                f"{sender} has seen another process run as {local.me} since this one started: one "
                 f"of them runs "
                 "on a copy of the other's disk. Stop the copy, "
                 "then restart the original",

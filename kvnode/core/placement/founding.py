@@ -39,7 +39,7 @@ def parse_address(text: str) -> tuple[str, int]:
         raise BadBootstrap(str(problem)) from None
     if host in ANYWHERE:
         raise BadBootstrap(
-            f"{text!r} means all addresses of this machine, and nobody can dial that: "
+            f"{text!r} means all addresses of this machine, so other nodes cannot connect to it: "
             f"name the address at which the other nodes reach it"
         )
     return host, int(port)
@@ -74,7 +74,9 @@ def found(
 ) -> Ring:
     """The ring of epoch 1. `chance` is 32 random bits. Raises `BadBootstrap`."""
     if not valid_name(cluster):
-        raise BadBootstrap(f"{cluster!r} is not a name: letters, digits and ._- only, 64 at most")
+        raise BadBootstrap(
+            f"{cluster!r} is not a valid cluster name: use at most 64 letters, digits and ._-"
+        )
     if not 1 <= n <= config.COPIES_MAX:
         raise BadBootstrap(f"n must be 1..{config.COPIES_MAX}, not {n}")
     if not Q_MIN <= q <= Q_MAX or q & (q - 1):

@@ -156,8 +156,8 @@ class Addresses:
             return
         if member.address != self._address and local.me not in addresses and not self.displaced:
             self.halt = (
-                f"{local.me} was let in at {member.address}, and this process is at {self._address}. "
-                "If this is the disk that was let in, start it again: it then asks to move"
+                f"{local.me} joined at {member.address}, and this process is at {self._address}. "
+                "If this is the disk that joined, start it again: it then asks to move"
             )
         elif member.address != self._address and not self.displaced:
             self.halt = (

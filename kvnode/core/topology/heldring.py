@@ -177,7 +177,7 @@ class HeldRing:
         if same and ring != held and held.member(sender) is not None:
             why = (
                 f"{sender} holds another ring of epoch {ring.epoch} than {self._local.me}: the "
-                f"cluster is in two. "
+                f"cluster has split in two. "
                 "Leave one side down, start the other, and there `kvctl cluster force-remove` "
                 "those that are down"
             )
@@ -195,7 +195,7 @@ class HeldRing:
         held, me = self._local.routes.ring, self._local.me
         named = ring.member(me) is not None or any(former.id == me for former in ring.removed)
         if named and ring.branch != held.branch and ring.epoch == held.epoch:
-            text = "members were removed by force, and live. Stop one of the two sides"
+            text = "members were removed by force, but are still running. Stop one of the two sides"
             self._on_doubt(
                 sender, "RingTold", f"a forced removal separates its ring from ours: {text}"
             )

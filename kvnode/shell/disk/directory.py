@@ -154,7 +154,7 @@ class Directory:
         for engine, table in TABLES.items():
             if engine != self.engine and (self.path / table).exists():
                 raise StoreFailed(
-                    f"{self.path} was made by engine {engine}, not {self.engine}: "
+                    f"{self.path} was created with engine {engine}, not {self.engine}: "
                     f"start with --engine {engine}, or name another directory"
                 )
 
@@ -220,7 +220,7 @@ class Directory:
                 rotten = read is not None and frames.rotten(read)
                 if rotten and not (name == LOG and self._may_lack(connection)):
                     raise StoreFailed(
-                        f"{file}-wal is damaged before its end: commits are lost in it. {WAY_OUT}"
+                        f"{file}-wal is damaged before its end: some commits are lost. {WAY_OUT}"
                     )
             elif frames.commits or not frames.sound:
                 raise StoreFailed(f"{file} is empty, but its WAL is not. {WAY_OUT}")
@@ -284,8 +284,8 @@ class Directory:
             needed += int(self.disk_bytes() * config.MIGRATION_ROOM_SHARE)
         if (free := self.space.free_bytes()) < needed:
             raise StoreFailed(
-                f"{self.path} needs {needed:,} free bytes to go from format {found} to {FORMAT}, and "
-                f"has {free:,}. Nothing was changed: make room, or start the earlier version"
+                f"{self.path} needs {needed:,} free bytes to migrate from format {found} to {FORMAT}, and "
+                f"has {free:,}. Nothing was changed: free some disk space, or start the earlier version"
             )
 
     # ---- whose it is -----------------------------------------------------------------------
@@ -301,10 +301,7 @@ class Directory:
         # the same.
         disk_id = read_meta(log, "disk_id")
         if its_disk_id is not None and disk_id != its_disk_id:
-            raise StoreFailed(
-                f"{self.path}: {LOG} is not the one that {self.table.name} was filled from. "
-                f"{WAY_OUT}"
-            )
+            raise StoreFailed(f"{self.path}: {LOG} does not belong to {self.table.name}. {WAY_OUT}")
         self.disk_id = secrets.randbits(DISK_ID_BITS) if disk_id is None else int(disk_id)
         self.boot = int(read_meta(log, "boot") or b"0") + 1
         self.ring = read_meta(log, "ring") or b""
@@ -390,18 +387,18 @@ def check_header(file: Path) -> None:
     """Raise `Damaged` if SQLite would take the table for read-only, or for one without a WAL."""
     with file.open("rb") as table:
         if table.read(20)[16:] != PAGE_BYTES[TABLE].to_bytes(2) + b"\2\2":
-            raise Damaged("its header is wrong")
+            raise Damaged("its header is invalid")
 
 
 def check_table(table: sqlite3.Connection) -> None:
     """Raise `Damaged` if a table of today's format lacks a part, which would be made anew and empty."""
     found = {sql for (sql,) in table.execute("SELECT sql FROM sqlite_master")}
     if not found.issuperset(sql.replace("IF NOT EXISTS ", "") for sql in (*SCHEMAS[TABLE], META)):
-        raise Damaged("its schema is wrong")
+        raise Damaged("its schema is invalid")
     if any(read_meta(table, name) is None for name in FLUSH_MARKS):
-        raise Damaged("it lacks the marks of its last flush")
+        raise Damaged("the record of its last flush is missing")
     if not WITH_DUE_INDEX < int(read_meta(table, "format") or 0) <= FORMAT:
-        raise Damaged("it names another format than the log")
+        raise Damaged("its format differs from that of the commit log")
 
 
 @contextlib.contextmanager
@@ -422,7 +419,7 @@ def mark_restored(path: Path) -> None:
     """Declare that a stopped directory was put back from a copy. Raises `StoreFailed`."""
     try:
         if not (path / LOG).is_file():
-            raise StoreFailed(f"{path} is no data directory: it has no {LOG}")
+            raise StoreFailed(f"{path} is not a data directory: it has no {LOG}")
         with while_stopped(path):
             (path / RESTORED_MARK).touch()
             sync_path(path)
@@ -458,7 +455,11 @@ def refusing_damage(file: Path) -> Iterator[None]:
     except (sqlite3.DatabaseError, ValueError, MemoryError) as error:
         if is_damage(error):
             raise FileDamaged(f"{file} is damaged ({error}). {WAY_OUT}") from error
-        remedy = LOCKED if is_locked(error) else "put the disk right, then start again"
+        remedy = (
+            LOCKED
+            if is_locked(error)
+            else "check the disk's free space, permissions and health, then start the node again"
+        )
         raise StoreFailed(f"{file} cannot be opened ({error}): {remedy}") from error
     except OSError as error:
         raise StoreFailed(f"{file} cannot be read ({error.strerror}). {WAY_OUT}") from error

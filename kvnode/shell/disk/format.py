@@ -88,7 +88,7 @@ def decode_row(key: bytes, row: bytes, boot: int) -> Held:
     try:  # as `_opened`, without the calls: each read of the table comes here
         flags, actor, its_boot, crc = _sealed_head(row)
     except (struct.error, TypeError) as error:
-        raise Damaged("the row is cut short") from error
+        raise Damaged("the row is truncated") from error
     payload = row[_AFTER_CRC]
     if zlib.crc32(payload, zlib.crc32(key + row[_BEFORE_CRC])) != crc:
         raise Damaged("the row fails its checksum")
@@ -101,7 +101,7 @@ def record_in(key: bytes, row: bytes) -> bytes:
     try:
         return zlib.decompress(payload) if head[0] == ZLIB else payload
     except zlib.error as error:
-        raise Damaged("the row is no record") from error
+        raise Damaged("the row is not a valid record") from error
 
 
 def encode_hint(of: HintKey, hint: Hint, compress_min: int) -> bytes:
@@ -144,7 +144,7 @@ def _record(flags: int, payload: bytes, actor: int) -> Held:
         blob = zlib.decompress(payload) if flags == ZLIB else payload
         return held_of(decode_record(blob), actor, blob)
     except (zlib.error, msgspec.MsgspecError) as error:
-        raise Damaged("the row is no record") from error
+        raise Damaged("the row is not a valid record") from error
 
 
 def _sealed(name: bytes, head: bytes, payload: bytes) -> bytes:
@@ -154,7 +154,7 @@ def _sealed(name: bytes, head: bytes, payload: bytes) -> bytes:
 def _opened(name: bytes, row: bytes, head_bytes: int) -> tuple[bytes, bytes]:
     """The head and the payload of a row, once its checksum and its name fit. Raises `Damaged`."""
     if not isinstance(row, bytes) or len(row) < head_bytes + _CRC.size:
-        raise Damaged("the row is cut short")
+        raise Damaged("the row is truncated")
     head, payload = row[:head_bytes], row[head_bytes + _CRC.size :]
     if _crc_of(name, head, payload) != _CRC.unpack_from(row, head_bytes)[0]:
         raise Damaged("the row fails its checksum")
@@ -231,7 +231,7 @@ def _with_head(kept: bytes) -> bytes:
     try:
         return encode_register(_register.decode(kept))
     except (msgspec.MsgspecError, IndexError) as error:
-        raise Damaged("the row is no register") from error
+        raise Damaged("the row is not a valid register") from error
 
 
 def encode_page(slot: int, page: bytes) -> bytes:
@@ -253,7 +253,7 @@ def decode_page(slot: int, row: bytes) -> bytes:
             parts = msgspec.msgpack.decode(page)
             page = _WORDS.pack(*parts) if len(parts) == PAGE_BYTES // 8 else NOTHING.join(parts)
         except (msgspec.MsgspecError, struct.error, TypeError) as error:
-            raise Damaged("the row is no page") from error
+            raise Damaged("the row is not a valid page") from error
     if len(page) not in (0, PAGE_BYTES):
         raise Damaged("the page has the wrong size")
     return page
@@ -286,11 +286,11 @@ def encode_meta(name: str, value: bytes) -> bytes:
 def decode_meta(name: str, row: object) -> bytes:
     """The meta value in a row. Raises `Damaged`."""
     if not isinstance(row, bytes):
-        raise Damaged(f"{name} is no bytes")
+        raise Damaged(f"{name} is not a byte string")
     if name == "format":
         return row
     if not row.startswith(SEAL):
-        raise Damaged(f"{name} has no seal")
+        raise Damaged(f"{name} has no checksum")
     try:
         return _opened(name.encode(), row[1:], 0)[1]
     except Damaged as error:
@@ -366,7 +366,7 @@ def is_sound(number: int, row: object) -> bool:
 def decode_batch(number: int, row: bytes) -> LogRow:
     """The batch in a log row. Raises `Damaged`."""
     if not isinstance(row, bytes) or len(row) < _CRC.size:
-        raise Damaged("it is cut short")
+        raise Damaged("it is truncated")
     if not is_sound(number, row):
         raise Damaged("it fails its checksum")
     body = memoryview(row)[_CRC.size :]
@@ -379,7 +379,7 @@ def decode_batch(number: int, row: bytes) -> LogRow:
             aside,
         )
     except msgspec.MsgspecError as error:
-        raise Damaged("it is no list of records") from error
+        raise Damaged("it is not a list of records") from error
 
 
 def _decode_aside(body: bytes) -> Aside:

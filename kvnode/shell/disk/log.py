@@ -104,11 +104,11 @@ class LogReader:
             try:
                 batch = decode_batch(number, row)
             except Damaged as error:
-                raise self._hole(f"of batch {number}, {error}") from error
+                raise self._hole(f"in batch {number}, {error}") from error
             yield number, len(row), batch
 
     def _hole(self, what: str) -> StoreFailed:
-        return StoreFailed(f"there is a hole in the log {self._path}: {what}. {WAY_OUT}")
+        return StoreFailed(f"there is a gap in the commit log {self._path}: {what}. {WAY_OUT}")
 
 
 class CommitLog:
@@ -343,7 +343,7 @@ class CommitLog:
             self._waited += min(now - self._looked, STALL_NS)
             self._looked = now
             if self._waited > COMMIT_NS_MAX:
-                raise self._worker.fail(f"a commit has not returned for {config.COMMIT_S_MAX} s")
+                raise self._worker.fail(f"a commit has not finished after {config.COMMIT_S_MAX} s")
 
     def _count_commit(self, took_us: int) -> None:
         self.commits = commits = self.commits + 1

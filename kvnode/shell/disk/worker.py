@@ -36,7 +36,7 @@ from sqlitedict import SqliteDict
 from kvnode import config
 from kvnode.shell.store import WAY_OUT, DiskFull, FileDamaged, StoreFailed
 
-REMEDY = "nothing more can be acknowledged; put the disk right, then restart the node"
+REMEDY = "no more writes can be acknowledged; check the disk's free space and health, then restart the node"
 DAMAGED = f"the file is damaged. {WAY_OUT}"
 LOCKED = "another program has locked this database; close that program, then restart the node"
 CHECKPOINT = "PRAGMA wal_checkpoint(PASSIVE)"
@@ -225,7 +225,7 @@ class Worker:
         if self.failure:
             raise (FileDamaged if self.damage else StoreFailed)(self.failure)
         if not self._conn.is_alive():
-            raise self.fail("its writing thread has died")
+            raise self.fail("its writer thread has died")
 
     def no_room(self) -> DiskFull:
         """The error for a statement that found the disk full."""

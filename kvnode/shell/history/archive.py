@@ -293,7 +293,7 @@ class Archive:
             # A damaged header can declare the file read-only.
             read_only = getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_READONLY
             if (is_damage(error) or read_only) and self._remove_file():
-                self.loss = f"its history was damaged ({reason}), and has begun anew"
+                self.loss = f"its history was damaged ({reason}), and a new one was started"
             else:
                 self.failure = f"its history is not being saved: {reason}"
 

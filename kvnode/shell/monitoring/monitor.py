@@ -52,7 +52,7 @@ class Monitor:
 
     def __init__(self) -> None:
         self.outcomes = Outcomes()
-        self.phase = "it opens its data directory"
+        self.phase = "it is opening its data directory"
         """Why the node does not serve; empty while it does."""
         self.totals: Callable[[], MeterTotals] = MeterTotals
         self._node: Node
@@ -119,7 +119,7 @@ class Monitor:
         began = 0.0 if self.phase else self._node.local.now
         age = time.monotonic() - began / 1000
         stuck = began > 0 and age > config.TURN_AGE_S_MAX
-        return f"its loop has stood still for {age:.0f} s" if stuck else ""
+        return f"its event loop has been blocked for {age:.0f} s" if stuck else ""
 
     def why_not_ready(self) -> str:
         """Why clients should not be sent here, nor another node be restarted; empty if they may."""
@@ -127,7 +127,7 @@ class Monitor:
             return why
         local = self._node.local
         if not local.routes.is_member:
-            return "it is no member: kvctl cluster join"
+            return "it is not a member: kvctl cluster join"
         if local.standing.refusal:
             return local.standing.refusal
         if not (self._caught_up or local.caches.complete):

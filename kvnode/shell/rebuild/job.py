@@ -64,7 +64,7 @@ class Rebuild(Thread):
         self._stopping = Event()
         self._next_look = self._next_log = 0.0
         self._patience_s = config.REBUILD_READ_PATIENCE_S
-        self.failure = "the rebuild of the table has stopped, for a bug in kvnode"
+        self.failure = "the rebuild of the table has stopped because of a bug in kvnode"
         """Why the thread has ended without a new table; empty once it has one."""
 
     def run(self) -> None:
@@ -134,7 +134,7 @@ class Rebuild(Thread):
         if space.free_bytes() < needed:
             raise DiskFull(
                 f"the rebuild of the damaged {files.TABLE} needs {needed / 1e6:,.0f} MB of free disk "
-                "space: make room, or replace the disk"
+                "space: free some, or replace the disk"
             )
 
     def _fill(self, db: sqlite3.Connection, source: PageFile) -> None:

@@ -53,7 +53,7 @@ class Database:
             self._db = rocksdict.Rdict(str(path), options, {"default": options}, access)
         except Exception as error:
             raise StoreFailed(
-                f"{path} cannot be opened ({error}). If the disk is sound, it is damaged. {WAY_OUT}"
+                f"{path} cannot be opened ({error}). If the disk works, the database is damaged. {WAY_OUT}"
             ) from error
 
     def get(self, name: bytes) -> bytes | None:
@@ -170,7 +170,8 @@ class Database:
         if str(error).startswith("Corruption"):
             return StoreFailed(f"{self.path} is damaged ({error}). {WAY_OUT}")
         return StoreFailed(
-            f"{self.path} cannot be written ({error}): put the disk right, then restart the node"
+            f"{self.path} cannot be written ({error}): check the disk's free space and health, "
+            "then restart the node"
         )
 
 

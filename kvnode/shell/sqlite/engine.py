@@ -137,7 +137,7 @@ class SqliteEngine:
             self.syncs = self._log.syncs
             undo.callback(self._log.close, config.STOP_S_MAX)
             if (path / NEW_TABLE).exists() and self.can_rebuild:
-                self.health.report("its last rebuild did not end")
+                self.health.report("its last rebuild did not finish")
             self._old_tables = OldTables(path)
             self._open_or_rebuild()
             undo.pop_all()
@@ -222,7 +222,7 @@ class SqliteEngine:
             # Facts are promises, votes and the ring. A node that went on without one would break
             # its word.
             raise StoreFailed(
-                f"{self._directory.table} is damaged: what was noted as "
+                f"{self._directory.table} is damaged: its metadata "
                 f"{', '.join(sorted(lost))!r} cannot be read. {WAY_OUT}"
             )
         if table.meta("logged") > mark and not table.meta("flushing"):
@@ -442,7 +442,7 @@ class SqliteEngine:
             return EngineJob(MadeFile(data=b""))
         if self._exporter.died:
             raise StoreFailed(
-                "the thread that makes row files has stopped because of a bug in kvnode"
+                "the thread that exports partitions has stopped because of a bug in kvnode"
             )
         layers = self._layers
         # An exchange proves the records afterwards. A register that is left out would be a lost vote.

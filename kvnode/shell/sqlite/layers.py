@@ -273,7 +273,7 @@ class Layers:
         except Unreadable as error:
             raise Unreadable(key) from error
         if found and not named:
-            raise self.table.broken(Damaged("the index does not name a row"), key)
+            raise self.table.broken(Damaged("a row is missing from the index"), key)
 
     def keys_unless_crowded(self, leaf: int) -> set[bytes] | None:
         """`keys_in`; None if the keys are too many to read for one request. Raises `Unreadable`."""
@@ -366,7 +366,7 @@ class Layers:
             if self.table.health.damage:
                 raise Unreadable
         elif leaf_hash(rows.entries()) != self.tree.hash(Span(leaf, 1)):
-            raise self.table.broken(Damaged(f"the rows of leaf {leaf} do not add up to its hash"))
+            raise self.table.broken(Damaged(f"the rows of leaf {leaf} do not match its hash"))
         return rows
 
     def _read_leaf(self, leaf: int) -> LeafRows:

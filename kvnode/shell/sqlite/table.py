@@ -462,7 +462,7 @@ class TableReader(Table):
     def register_keys(self) -> Iterator[bytes]:
         for (key,) in self._connection.execute("SELECT key FROM registers"):
             if type(key) is not bytes:
-                raise Damaged("a key is no bytes")
+                raise Damaged("a key is not a byte string")
             yield key
 
     def is_indexed(self, key: bytes, leaf: int) -> bool:

@@ -175,7 +175,7 @@ def from_the_future(_: Hand, ask: AskDisk) -> DiskRemembered:
     return DiskRemembered(ask.rid, msgspec.structs.replace(ask.tenure, turn=1_000_000))
 
 
-FATAL = {another: "another process speak as n1", from_the_future: "a memory snapshot"}
+FATAL = {another: "another process run as n1", from_the_future: "a memory snapshot"}
 
 
 @pytest.mark.parametrize("word", FATAL)

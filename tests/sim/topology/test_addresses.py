@@ -111,7 +111,7 @@ def test_a_joiner_that_has_moved_before_it_got_its_ring_is_started_again_once() 
 def test_another_disk_does_not_claim_the_address_of_a_joiner() -> None:
     other = joiner_with_pending_ring(same_disk=False).node("n4")
     assert not other.up
-    assert "was let in at n4:7000" in other.why_down
+    assert "joined at n4:7000" in other.why_down
 
 
 def test_two_members_swap_their_addresses() -> None:

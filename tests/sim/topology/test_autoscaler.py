@@ -14,6 +14,8 @@ from kvctl.operate.annotations import annotate
 from kvnode import config
 from kvnode.protocol import messages as m
 from kvnode.protocol.annotations import accepted_copies_name
+from kvnode.protocol.events import NODE_REMOVED
+from tests.harness.events import says
 from tests.harness.sim.reshaping import (
     FORCE,
     JOIN,
@@ -59,7 +61,7 @@ def test_a_dead_member_is_replaced_after_its_time_and_cannot_return():
     read_back(world, "n4", 10)
     world.restart("n2")
     drive(world, scaler, lambda: not world.node("n2").up)
-    assert "removed" in world.node("n2").why_down
+    assert says(world.node("n2").why_down, NODE_REMOVED)
     assert len(world.disk("n2").keys) == 10
     assert pods.calls == [("grow", 4, "")]
 
