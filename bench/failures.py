@@ -30,9 +30,10 @@ from kvctl import Client, KvError
 from kvctl.operate.bench import Bench, Plan, Result
 from kvnode import config
 from kvnode.protocol.messages import DropHints, NodeReport, PauseRepair, RunRepair
-from kvnode.protocol.types import Address, NodeId
+from kvnode.protocol.types import Address
 from kvnode.sim.judge.linear import linearizable
 from kvnode.sim.world.world import World
+from tools.gossip import incarnations
 from tools.live.procs import Cluster
 from tools.live.watching import hints, owned_by, reports, states, until
 
@@ -59,7 +60,7 @@ def gossip() -> None:
 def bytes_of(world: World, seconds: int) -> int:
     """What all nodes of a world send in so many seconds, once each has heard of each."""
     members = [node.node.membership for node in world.nodes.values()]
-    while not all(m.heard_of == len(members) - 1 for m in members):
+    while not all(all(incarnations(m).values()) for m in members):
         world.run(500)
     sizes = frames_of(world)
     world.run(seconds * 1_000)
@@ -90,9 +91,7 @@ def spread(world: World) -> float:
     world.restart("n100")
     begun = world.now_ms
     others = [node.node.membership for name, node in world.nodes.items() if name != "n100"]
-    world.run_until(
-        lambda: all(o.known_incarnation(NodeId("n100")) == 2 for o in others), within_ms=20_000
-    )
+    world.run_until(lambda: all(incarnations(o)["n100"] == 2 for o in others), within_ms=20_000)
     return (world.now_ms - begun) / config.GOSSIP_MS
 
 

@@ -70,7 +70,7 @@ class Contender:
         assert not result.errors, result.errors
         requests_after, cpu_s_after = self._totals()
         cpu_us = (cpu_s_after - cpu_s) * 1e6 / (requests_after - requests)
-        return Round(result.ops_per_s, cpu_us, result.latency.percentile_ms(99) or 0.0)
+        return Round(result.ops_per_s, cpu_us, result.latency.percentiles_ms([99])[0] or 0.0)
 
     def _scrape(self, done: threading.Event) -> None:
         while not done.wait(SCRAPE_S):

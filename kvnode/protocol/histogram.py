@@ -95,12 +95,8 @@ class Histogram:
         self.total = 0
         self.max_us = 0
 
-    def percentile_ms(self, percent: float) -> float | None:
-        """The value in ms that `percent` % of values do not exceed; None when there are no values."""
-        return self.percentiles_ms((percent,))[0]
-
     def percentiles_ms(self, percents: Iterable[float]) -> list[float | None]:
-        """Several percentiles, ascending, in one pass."""
+        """The value in ms at each of these ascending percentiles; None when there are no values."""
         if not self.total:
             return [None for _ in percents]
         found: list[float | None] = []

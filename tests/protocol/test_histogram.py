@@ -62,7 +62,7 @@ def test_nothing_counted_is_no_percentile() -> None:
 @LAWS
 def test_one_value_is_reported_exactly(us: int) -> None:
     """No value is reported above the largest seen."""
-    assert of([us]).percentile_ms(50) == us / 1_000
+    assert of([us]).percentiles_ms([50]) == [us / 1_000]
 
 
 @given(
@@ -113,7 +113,7 @@ def test_nothing_recorded_is_unknown_not_zero() -> None:
     histogram = of([5])
     histogram.clear()
     assert histogram.percentiles_ms((50, 99)) == [None, None]
-    assert histogram.percentile_ms(50) is None
+    assert histogram.percentiles_ms([50]) == [None]
     assert (histogram.total, histogram.max_us) == (0, 0)
 
 

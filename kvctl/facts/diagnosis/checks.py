@@ -93,13 +93,6 @@ CHECKS = (
     PastCheck("hints", "kept hints that were not delivered", harmless=True, routine=True),
     PastCheck("needs repair", "knew of replicas that differed", harmless=True, routine=True),
 )
-FOUND_AS = {
-    "members": "member down",
-    "coverage": "member down",
-    "r and w available": "member down",
-    "network": "network partition",
-}
-"""The other rules of `kvctl check`, and the rule of `causes.py` that finds each afterwards."""
 
 
 def _has(condition: NodeCondition) -> Callable[[NodeSample], bool]:

@@ -201,15 +201,6 @@ class Membership:
             for seen in self._seen.values()
         )
 
-    @property
-    def heard_of(self) -> int:
-        """How many other members this node has heard of."""
-        return sum(seen.alive.incarnation > 0 for seen in self._seen.values())
-
-    def known_incarnation(self, node: NodeId) -> int:
-        """The latest life of a member that this node has heard of; 0 if none."""
-        return self._seen[node].alive.incarnation
-
     def views(self) -> tuple[PeerView, ...]:
         """What this node thinks of every other member, for reports."""
         now = self._local.now

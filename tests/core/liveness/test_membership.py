@@ -15,6 +15,7 @@ from kvnode.protocol import messages as m
 from kvnode.protocol.types import NodeId
 from tests.harness.cases import many
 from tests.harness.core.hand import N1, N2, N3, N4, N5, WALL, Hand, ring_of
+from tools.gossip import incarnations
 
 FIVE = ring_of("n1 n2 n3 n4 n5")
 
@@ -184,7 +185,7 @@ def test_gossip_may_come_late_twice_and_in_any_order(table: list[m.Alive], rng: 
         hand.wait(10)
         for alive in order:
             gossip(hand, alive)
-        known.append([hand.node.membership.known_incarnation(node) for node in (N2, N3, N4, N5)])
+        known.append([incarnations(hand.node.membership)[node] for node in (N2, N3, N4, N5)])
     assert known[0] == known[1] == known[2]
 
 

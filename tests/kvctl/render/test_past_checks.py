@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.facts.diagnosis.causes import RULES
-from kvctl.facts.diagnosis.checks import CHECKS, FOUND_AS
+from kvctl.facts.diagnosis.checks import CHECKS
 from kvctl.facts.rules import OK, findings
 from kvnode.config import keystate
 from kvnode.protocol.checks import REPAIR_WARN_MS
@@ -16,6 +16,13 @@ from kvnode.shell.history.conditions import conditions_of, ring_conditions
 from tests.harness.kvctl.reports import N1, N2, N3, WALL, cluster, repair, report, ring3
 from tests.harness.source import ROOT
 
+FOUND_AS = {
+    "members": "member down",
+    "coverage": "member down",
+    "r and w available": "member down",
+    "network": "network partition",
+}
+"""The rules of `kvctl check` outside `CHECKS`, and the rule of `causes.py` that finds each afterwards."""
 NOT_AFTERWARDS = {"modes": "needs a scan of all keys", "maintenance": "never fails"}
 RING = ring3()
 

@@ -8,6 +8,7 @@ from kvnode.core.liveness.membership import DOWN, SUSPECT, UP
 from kvnode.protocol.events import PEER_DOWN, PEER_SUSPECTED, type_of
 from kvnode.sim.world.world import World
 from tests.harness.cases import some
+from tools.gossip import incarnations
 
 
 def views(world: World, of: str) -> dict[str, str]:
@@ -137,7 +138,7 @@ def test_a_change_reaches_all_of_two_hundred_nodes_within_ten_rounds() -> None:
 
     def known() -> bool:
         return all(
-            node.node.membership.known_incarnation(world.node("n100").name) == 2
+            incarnations(node.node.membership)["n100"] == 2
             for name, node in world.nodes.items()
             if name != "n100"
         )
