@@ -77,14 +77,8 @@ there are, or take their time."""
 def verdict(stage: Stage) -> None:
     """What the checker makes of all that the witness was told, through all of the stories."""
     stage.title("The checker's verdict on all of it")
-    stage.say(
-        "Behind the stories, four clients kept writing and reading keys of their own. Now all is "
-        "whole and"
-    )
-    stage.say(
-        "quiet, the checker goes through their history, and through what each owner holds of each "
-        "key."
-    )
+    stage.say("During the demos, four clients kept writing and reading keys of their own.")
+    stage.say("The checker now compares their history with what each owner holds of each key.")
     judged = stage.witness.end().judgement
     stage.say(
         f"\n  {judged.operations} operations: {judged.acknowledged} writes acknowledged, "
@@ -102,7 +96,7 @@ def verdict(stage: Stage) -> None:
     ):
         stage.say(f"  {text}")
     stage.claim(
-        "no promise was broken, as the checker sees it", judged.passed and judged.acknowledged > 0
+        "the checker found no violated guarantee", judged.passed and judged.acknowledged > 0
     )
 
 

@@ -59,7 +59,7 @@ def back_up_under_load(stage: Stage, path: str) -> tuple[dict[bytes, bytes], set
         "the backup was taken while they went on",
         not created.exit and transfers["done"] > 0 and len(writer.acknowledged) > len(before),
     )
-    stage.claim("the file is whole", stage.kvctl("backup", "verify", path).exit == 0)
+    stage.claim("the file is undamaged", stage.kvctl("backup", "verify", path).exit == 0)
     return before, writer.acknowledged.keys() - before.keys()
 
 
@@ -67,7 +67,7 @@ def lose_all_disks(stage: Stage) -> None:
     """End the cluster with all its data, and start an empty one."""
     nodes = stage.status()["nodes"]
     port = nodes[0]["address"].rpartition(":")[2]
-    stage.say("\nThe disaster: every node ends, and every disk is gone.")
+    stage.say("\nThe disaster: every node dies, and every disk is gone.")
     stage.kvctl("down", "--wipe", "--yes")
     stage.kvctl("up", "--nodes", str(len(nodes)), "--base-port", port, show=False)
     stage.say(f"{len(nodes)} empty nodes are started.")

@@ -47,7 +47,7 @@ def tell(stage: Stage) -> None:
     late = stage.kvctl("get", "cart:2", "--siblings", "-o", "json", show=False).json
     values = sorted(sibling["value"] for sibling in late["siblings"])
     stage.claim(
-        "its write cannot bury what it had not seen", values == ["milk,bread,eggs", "milk,jam"]
+        "its write cannot overwrite what it had not seen", values == ["milk,bread,eggs", "milk,jam"]
     )
 
     stage.say(
@@ -66,7 +66,7 @@ def tell(stage: Stage) -> None:
             kv.put("name:2", name, context=first)
         stage.say('>>> kv.get_merged("name:2", last_write)')
         stage.claim(
-            "the last write wins, where one asks for that",
+            "the last write wins, if you ask for that",
             kv.get_merged("name:2", last_write) == b"Anne",
         )
 

@@ -108,7 +108,7 @@ SCENES = (
 def tell(stage: Stage) -> None:
     """Each function without a fault, then under it, then mended."""
     if find_spec("boto3") is None:
-        raise SystemExit("this story uses boto3: pip install boto3")
+        raise SystemExit("this demo uses boto3: pip install boto3")
     stage.title(TITLE)
     db = connect(stage)
     db.create_table(
@@ -152,7 +152,7 @@ def connect(stage: Stage) -> Any:
 
     doors = {door["protocol"]: door["address"] for door in stage.status()["nodes"][0]["doors"]}
     if "dynamodb" not in doors:
-        raise SystemExit("the ports for the demo's DynamoDB door are taken")
+        raise SystemExit("the demo's DynamoDB ports are in use")
     os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
     session = boto3.Session("dummy", "dummy", region_name="local")
     settings = Config(retries={"total_max_attempts": 2}, proxies={})

@@ -222,7 +222,7 @@ def run() -> int:
                 scene(film)
             stage.title("The end")
             stage.say(stage.score)
-            stage.say("Next: kvctl up, then kvctl dashboard. kvctl demo lists more stories.")
+            stage.say("Next: kvctl up, then kvctl dashboard. kvctl demo lists more demos.")
             film.scene = "The end"
             film.shot(f"{stage.score} The controls are yours: try the keys below.", 0, last=True)
     return 0 if all(claim.holds for claim in stage.claims) else 1

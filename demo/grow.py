@@ -37,7 +37,7 @@ def tell(stage: Stage) -> None:
             f"{node} had joined; {writer.failed} failed."
         )
         stage.claim(
-            "no write failed while the cluster changed its shape",
+            "no write failed while the membership changed",
             writer.failed == 0 and after_join > 0,
         )
         stage.claim_there("all acknowledged writes are there", others, photos | writer.acknowledged)
@@ -70,7 +70,7 @@ def join(stage: Stage) -> str:
         f"the plan moves {plan['replicas_moved']} replicas, the fewest there can be", optimal(plan)
     )
     takers = {move["to"] for move in plan["moves"]}
-    stage.claim("nothing moves between those who were there", takers == {node})
+    stage.claim("nothing moves between the existing nodes", takers == {node})
     stage.kvctl("cluster", "commit")
     moved(stage)
     counts = [n["partitions"] for n in stage.status()["nodes"]]
@@ -87,7 +87,7 @@ def leave(stage: Stage, node: str) -> None:
     stage.kvctl("cluster", "leave", node)
     plan = planned(stage)
     stage.claim(
-        "only what the leaver has moves",
+        "only the data of the leaving node moves",
         optimal(plan) and {m["from"] for m in plan["moves"]} == {node},
     )
     stage.kvctl("cluster", "commit")

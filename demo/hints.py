@@ -59,7 +59,7 @@ def tell(stage: Stage) -> None:
     stage.claim("writes went on without it", bool(theirs))
 
     stage.say(
-        "\nA third copy of each was made all the same: by a node that is no owner, as a hint for "
+        "\nA third copy of each was made all the same: by a node that is not an owner, as a hint for "
         "n3."
     )
     stage.kvctl("hints", "ls")

@@ -40,7 +40,7 @@ class Room:
 def tell(stage: Stage) -> None:
     """A worker at each node; then two kills, and a split."""
     if find_spec("redis") is None:
-        raise SystemExit("this story uses redis-py: pip install redis")
+        raise SystemExit("this demo uses redis-py: pip install redis")
     stage.title(TITLE)
     doors = {
         node["id"]: door["address"]

@@ -40,7 +40,7 @@ def tell(stage: Stage) -> None:
     stage.claim("every node has acknowledged the cut", cut.exit == 0)
     with stage.client() as client, stage.client() as other:
         stage.claim(
-            "each side holds the other to be down",
+            "each side considers the other down",
             stage.wait("the split seen", lambda: split(client)),
         )
         told = {
@@ -67,7 +67,7 @@ def tell(stage: Stage) -> None:
             minor.acked <= owned,
         )
         stage.claim(
-            "CP: nobody is left in doubt, or waits a second",
+            "CP: every outcome is known within a second",
             minor.unknown == 0 and minor.slowest_ms < 1_000,
         )
 

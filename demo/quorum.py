@@ -29,7 +29,7 @@ def tell(stage: Stage) -> None:
     stage.claim(
         "a quorum read sees the latest write", get.exit == 0 and get.json["value"] == "milk,eggs"
     )
-    stage.say("In mode quorum only owners count, never a node that stands in for one.")
+    stage.say("In mode quorum only owners count, and fallback nodes do not.")
     refused = stage.kvctl("put", "cart:1", "bread", "-w", "all", "--mode", "quorum")
     stage.claim("W=3 cannot be met, and the store says so (exit 4 or 6)", refused.exit in (4, 6))
 

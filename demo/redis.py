@@ -56,7 +56,9 @@ def tell(stage: Stage) -> None:
         for door in node["doors"]
         if door["protocol"] == "redis"
     ]
-    stage.say("Each node lets Redis clients in, and serves every key. What one is told, all know:")
+    stage.say(
+        "Each node accepts Redis clients, and serves every key. A write at one is seen at all:"
+    )
     said = [
         typed(stage, address, line)
         for address, line in zip(

@@ -26,7 +26,7 @@ def tell(stage: Stage) -> None:
     """
     stage.title(TITLE)
     stage.say(
-        "Two clients read a counter and raise it by one. In mode eventual both are told that it "
+        "Two clients read a counter and increment it. In mode eventual both are told that it "
         "worked:"
     )
     with stage.client() as client:
@@ -37,7 +37,7 @@ def tell(stage: Stage) -> None:
         stage.kvctl("get", "sheep", "--siblings")
         there = [number_in(sibling.value) for sibling in client.fetch("sheep").siblings]
         stage.claim(
-            "eventual: two raises, and nobody reads a 2: two siblings say 1", there == [1, 1]
+            "eventual: two increments, and nobody reads a 2: two siblings say 1", there == [1, 1]
         )
 
         stage.say("\nIn mode strong the second is told that what it read is no longer there:")
@@ -45,11 +45,11 @@ def tell(stage: Stage) -> None:
         seen = client.fetch(KEY, mode="strong")
         client.put(KEY, name(1, 0, 1), mode="strong", if_match=seen.context)
         late = stage.kvctl("put", KEY, "late", "--mode", "strong", "--if-match", seen.context)
-        stage.claim("strong: the second raise is refused (exit 7)", late.exit == 7)
+        stage.claim("strong: the second increment is refused (exit 7)", late.exit == 7)
 
         victim = stage.owners(KEY)[0]
         stage.say(
-            f"\n{CLIENTS} clients keep raising it; {victim}, its first owner, is killed meanwhile:"
+            f"\n{CLIENTS} clients keep incrementing it; {victim}, its first owner, is killed meanwhile:"
         )
         began = time.monotonic_ns()
         counters = [Counting(stage.client(), number) for number in range(1, CLIENTS + 1)]
@@ -62,7 +62,7 @@ def tell(stage: Stage) -> None:
                 killed.set()
             history = [op for one in running for op in one.result()]
         stage.claim(
-            f"each client raised it {RAISES} times while {victim} was dead",
+            f"each client incremented it {RAISES} times while {victim} was dead",
             all(counter.raised_after_kill == RAISES for counter in counters),
         )
         stage.kvctl("fault", "restart", victim)
@@ -84,7 +84,7 @@ def judge(stage: Stage, history: list[RegisterOp], began: int, client: Client) -
     refused = sum(op.failed for op in history)
     reached = number_in(last or b"0")
     stage.say(
-        f"{acked} raises acknowledged, {refused} came too late, {unknown} unknown; it says "
+        f"{acked} increments acknowledged, {refused} came too late, {unknown} unknown; it says "
         f"{reached}"
     )
     stage.claim(

@@ -11,7 +11,7 @@ from .crash import Writer, writing
 from .grow import PAUSE_S, filled, moved, optimal, planned
 from .stage import Stage
 
-TITLE = "Replace: a dead node's places go to a new one while clients write and read"
+TITLE = "Replace: a dead node's partitions go to a new one while clients write and read"
 WHOLE_WITHIN_S = 90.0
 WHOLE_WITHIN = f"{WHOLE_WITHIN_S:.0f}s"
 
@@ -55,7 +55,7 @@ def replace(stage: Stage, dead: str, writer: Writer) -> str:
     plan = planned(stage)
     one_to_one = {(move["from"], move["to"]) for move in plan["moves"]} == {(dead, new)}
     stage.claim(
-        f"the {held} places of {dead} go to {new}, and nothing else moves",
+        f"the {held} replicas of {dead} go to {new}, and nothing else moves",
         one_to_one and optimal(plan) and plan["replicas_moved"] == held,
     )
     before_move = len(writer.acknowledged)
@@ -66,7 +66,7 @@ def replace(stage: Stage, dead: str, writer: Writer) -> str:
         earlier < before_move < len(writer.acknowledged),
     )
     took_s = time.monotonic() - begun
-    stage.claim(f"whole again {took_s:.0f} s after the kill", took_s < WHOLE_WITHIN_S)
+    stage.claim(f"fully replicated {took_s:.0f} s after the kill", took_s < WHOLE_WITHIN_S)
     members = [n["id"] for n in stage.status()["nodes"] if n["member"] != "outside"]
-    stage.claim(f"{dead} is no member any more, {new} is", dead not in members and new in members)
+    stage.claim(f"{dead} has been replaced by {new}", dead not in members and new in members)
     return new

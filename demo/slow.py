@@ -10,7 +10,7 @@ from kvctl import Client
 
 from .stage import Stage
 
-TITLE = "A slow node is passed by"
+TITLE = "Slow node: clients route around it"
 SLOW, DELAY_MS, WRITES = "n2", 1_000, 100
 
 
@@ -43,7 +43,7 @@ def tell(stage: Stage) -> None:
         stage.say("A client sends each write to the first owner of its key.")
         stage.claim(f"{SLOW} coordinates some of the writes", show(stage, kv)[SLOW] > 0)
         stage.say(
-            f"\nNow all that {SLOW} tells its peers is late. It is not down, so nobody avoids it."
+            f"\nNow every message from {SLOW} to its peers is late. It is not down, so nobody avoids it."
         )
         stage.kvctl("fault", "delay", SLOW, f"{DELAY_MS}ms", "--for", "60s")
         stage.say(

@@ -240,7 +240,7 @@ class Stage:
             if holds():
                 return True
             time.sleep(0.1)
-        self.say(f"(waited {seconds:.0f} s in vain for {what})")
+        self.say(f"(timed out after {seconds:.0f} s of waiting for {what})")
         return False
 
     def all_up(self) -> bool:

@@ -24,6 +24,8 @@ from typing import Any, Generic, TextIO, TypeAlias, TypeVar
 import msgspec
 from msgspec import Struct
 
+from kvctl.labels import label_of
+
 FORMATS = ("table", "wide", "json", "jsonl", "yaml", "tsv", "csv", "name")
 """A text with fields in braces, such as `{id} {state}`, is a format, too."""
 TABULAR = ("table", "wide", "tsv", "csv")
@@ -453,16 +455,17 @@ def table_lines(
     order = _natural_order(table)
     if table.columns[:1] == ("OBSERVER",):  # its other columns are nodes too
         at[1:] = sorted(at[1:], key=lambda i: natural_key(table.columns[i]))
-    columns = [table.columns[i] for i in at]
+    columns = [label_of("column", table.columns[i]) for i in at]
+    right = frozenset(label_of("column", name) for name in table.right)
     rows = [[table.rows[row][i] for i in at] for row in order]
     if plain(stream):
-        lines = list(aligned(columns, rows, table.right))
+        lines = list(aligned(columns, rows, right))
     else:
         lines = list(
             _coloured(
                 columns,
                 rows,
-                table.right,
+                right,
                 {(order.index(i), at.index(j)) for i, j in marked if j in at},
             )
         )

@@ -55,6 +55,14 @@ class Target(msgspec.Struct, frozen=True):
         endpoints.raise_if_stopped(endpoints.Endpoints(addresses, self.origin))
         return ",".join(addresses)
 
+    def is_stopped(self) -> bool:
+        """Whether this is a local cluster that has no process."""
+        try:
+            self.reachable()
+        except NoEndpoint:
+            return True
+        return False
+
     def client(self, timeout_s: float = 2.0) -> Client:
         """Open a new connection. Raises `KvError`."""
         from kvctl.client.blocking import Client

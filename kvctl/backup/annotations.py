@@ -63,7 +63,7 @@ def cache_warning(source: BackupSource, cluster: ClusterReport) -> str:
     """Why the caches may differ after a full restore from those of the backup; empty if they do not."""
     if source.caches is None:
         return (
-            "the backup is of an older release, and does not say which databases were caches: "
+            "the backup is from an older release, and does not say which databases were caches: "
             "declare them with kvctl cache set before clients return"
         )
     own = caches_in(entries_of(cluster))

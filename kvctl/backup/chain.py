@@ -32,7 +32,7 @@ from kvnode.core.values.hashtree import LEAVES, leaves_of
 from kvnode.core.values.leafsets import LeafHashes, each_leaf, overlay
 from kvnode.protocol.backup.restores import BackupEntry
 
-WHOLE = "take a whole backup, without --since"
+WHOLE = "take a full backup, without --since"
 
 
 class BackupChain:
@@ -80,7 +80,7 @@ class BackupChain:
             raise Refused(f"{self.last.name} is incomplete", WHOLE)
         if not self.last.manifest.leaves_bytes:
             raise Refused(
-                f"{self.last.name} is of an older release, and has no hashes to compare", WHOLE
+                f"{self.last.name} is from an older release, and has no hashes to compare", WHOLE
             )
         if len(self.files) >= config.BACKUP_CHAIN_MAX:
             raise Refused(
@@ -102,12 +102,11 @@ class BackupChain:
         name, source = self.last.name, self.last.manifest.source
         if cluster != source.cluster:
             raise Refused(
-                f"{name} is of cluster {show(source.cluster)}, not of {show(cluster)}", WHOLE
+                f"{name} is a backup of cluster {show(source.cluster)}, not of {show(cluster)}",
+                WHOLE,
             )
         if wall_ms < source.taken_ms:
-            text = (
-                f"{name} is of {utc(source.taken_ms)}, which the cluster's clocks have not reached"
-            )
+            text = f"{name} is dated {utc(source.taken_ms)}, which is ahead of the cluster's clocks"
             raise Refused(f"{text}: it may lack values that have not expired yet", WHOLE)
 
 
@@ -145,10 +144,10 @@ def _open_base(file: BackupReader, base: BackupBase, stack: ExitStack) -> Backup
                 if reader.identity == base.identity:
                     stack.push(attempt.pop_all())
                     return reader
-            problems.append("that is another backup now")
+            problems.append("that file has been replaced by another backup")
         except KvError as error:
             problems.append(error.message)
         except (OSError, ValueError) as error:
-            problems.append(getattr(error, "strerror", "that is no name of a file"))
+            problems.append(getattr(error, "strerror", "that is not a file name"))
     text = f"{file.name} has only the changes since {show(base.path)}: {problems[0]}"
     raise Invalid(text, f"put that backup into {show(str(folder))}, under any name")

@@ -159,7 +159,7 @@ class ClusterSnapshot:
             if node not in opened or not isinstance(lifted[node], Done):
                 self.absent[node] = reason(lifted.get(node, outcomes[node]))
             elif opened[node].epoch != ring.epoch:
-                self.absent[node] = "its ring is another one"
+                self.absent[node] = "it has a different ring epoch"
         self._opened = {n: o for n, o in opened.items() if n not in self.absent}
         self.wall_ms = median_low([reply.wall_ms for reply in opened.values()] or [0])
         self._annotations = entries_of(self.report)
@@ -238,10 +238,14 @@ class ClusterSnapshot:
         chain.check_successor(self.ring.cluster, self.wall_ms)
         if not source.cluster_id:
             if not self.adopt(chain):
-                text = f"{name} has no cluster id, and nothing shows that it is of this cluster"
+                text = (
+                    f"{name} has no cluster id, and nothing shows that it belongs to this cluster"
+                )
                 raise Refused(text, WHOLE)
         elif source.cluster_id != cluster_id_of(self.ring):
-            raise Refused(f"{name} is of cluster {source.label}, not of {self.ring.label}", WHOLE)
+            raise Refused(
+                f"{name} is a backup of cluster {source.label}, not of {self.ring.label}", WHOLE
+            )
 
     def adopt(self, chain: BackupChain) -> bool:
         """Whether a chain without an id is provably of this cluster. If so, the cluster records that."""
@@ -415,7 +419,7 @@ class ClusterSnapshot:
         if wrong := leaf_set(leaf for leaf in mismatches if not has_leaf(known, leaf)):
             slot, shares = min(wrong), self._plan.selections(self._opened)
             senders = ", ".join(n for n, own in shares.items() if own.get(slot, 0) & wrong[slot])
-            text = f"no backup was taken: the rows of {senders} in slot {slot} do not fit its hash tree"
+            text = f"no backup was taken: the rows of {senders} in slot {slot} do not match its Merkle tree"
             leaves = tuple(islice(each_leaf(wrong), config.SCRUB_LEAVES))
             self._members.ask(lambda rid, _: RunScrub(rid, leaves), shares, config.BACKUP_STEP_S)
             raise HiddenDamage(text, "kvctl repair scrub, then take the backup again")

@@ -382,8 +382,10 @@ class BackupReader:
         """The table of leaves. Raises `Invalid`."""
         packed = self._read(self._end, self.manifest.leaves_bytes)
         if hashlib.sha256(packed).hexdigest() != self.manifest.leaves_sha256:
-            raise self._damaged("its table of leaves fails its checksum")
-        return self._unpack(msgspec.msgpack.Decoder(BackupLeaves), packed, "its table of leaves")
+            raise self._damaged("its table of Merkle hashes fails its checksum")
+        return self._unpack(
+            msgspec.msgpack.Decoder(BackupLeaves), packed, "its table of Merkle hashes"
+        )
 
     def _unpack(self, decoder: msgspec.msgpack.Decoder[Part], packed: bytes, where: str) -> Part:
         try:

@@ -47,11 +47,11 @@ def backup_at(folder: Path, wall_ms: int | None, warn: Callable[[str], None]) ->
     for file in catalog.unreadable:
         warn(f"{show(file)} cannot be read, and is left out")
     if not catalog.backups:
-        raise Invalid(f"{name} is not a backup: it is a directory, and has none")
+        raise Invalid(f"{name} is not a backup: it is a directory without backups")
     candidates = catalog.candidates(wall_ms)
     if not candidates:
         first = utc(catalog.backups[0].taken_ms)
-        raise Invalid(f"{name} has no backup that old: the first is of {first}")
+        raise Invalid(f"{name} has no backup that old: the oldest is dated {first}")
     if len(candidates) > 1:
         lines = [f"{name} has backups of several clusters:", *map(_summary, candidates)]
         raise Invalid("\n  ".join(lines), "name one file in place of the directory")
@@ -77,7 +77,7 @@ def check_empty_choice(folder: Path, chosen: Manifest, warn: Callable[[str], Non
     text = f"the newest backup in {show(str(folder))} has no keys"
     hint = "choose one with --at TIME, or name its file"
     if catalog.unreadable or not chosen.source.cluster_id:
-        raise Invalid(f"{text}, and may be of another cluster than the earlier ones", hint)
+        raise Invalid(f"{text}, and may be from another cluster than the earlier ones", hint)
     warn(f"{text}, but earlier ones have: {hint}")
 
 
@@ -167,7 +167,9 @@ class BackupSchedule:
         """Remove the expired backups, and return them. Raises `OSError`."""
         catalog = read_catalog(self._folder)
         for name in catalog.unknown_files:
-            self._warn(f"nothing is removed while {show(name)} cannot be read: it may need a base")
+            self._warn(
+                f"nothing is removed while {show(name)} cannot be read: it may depend on an older backup"
+            )
         # Files are read only if the damage that is known leaves something to remove.
         if not catalog.removable(cluster_id, cutoff_ms, lambda b: b.path not in self._damaged):
             return []

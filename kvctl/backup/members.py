@@ -81,7 +81,7 @@ def reason(outcome: Outcome) -> str:
     """Why a node did not do what was asked."""
     if is_silence(outcome):
         return "it does not answer"
-    return outcome.message if isinstance(outcome, KvError) else "its answer makes no sense"
+    return outcome.message if isinstance(outcome, KvError) else "it sent an invalid reply"
 
 
 def reasons(failures: dict[NodeId, str]) -> str:

@@ -47,7 +47,7 @@ class TableMerge:
         """Raises `KvError` if the cluster cannot take a table of this name."""
         if not re.fullmatch(r"[A-Za-z0-9_.-]{3,255}", name):
             raise Invalid(
-                f"'{show(name)}' is no table name: use 3 to 255 letters, digits and _ . -"
+                f"'{show(name)}' is not a valid table name: use 3 to 255 letters, digits and _ . -"
             )
         if not supports_annotations(client.admin.status()):
             raise Refused("--table needs version 0.5.0 on every member", "finish the upgrade")

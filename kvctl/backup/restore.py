@@ -180,7 +180,9 @@ def _check_size(states: dict[NodeId, RestoreState], manifest: Manifest) -> None:
     needed = min(manifest.counts.largest_pair_bytes, manifest.source.max_pair_bytes)
     node, limit = min(((n, s.max_pair_bytes) for n, s in states.items()), key=lambda n: n[1])
     if limit < needed:
-        text = f"the backup has a pair of {needed:,} bytes; the limit of {node} is {limit:,}"
+        text = (
+            f"the backup has a key and value of {needed:,} bytes; the limit of {node} is {limit:,}"
+        )
         raise Invalid(f"{text} (max_pair_bytes)", f"start all nodes with max_pair_bytes = {needed}")
 
 
@@ -227,7 +229,7 @@ def restore(
         _ask_all(members, ring, Done, lambda rid, _: EndRestore(rid, progress.stamp))
     except KvError as error:
         error.message = f"the restore is not finished. {error.message}"
-        error.hint = "remove the cause, and run the same command again: it goes on from here"
+        error.hint = "remove the cause, and run the same command again: it resumes where it stopped"
         raise
     return expired
 

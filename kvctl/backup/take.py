@@ -65,7 +65,7 @@ def take_backup(
             source = snapshot.source(options.max_pair_bytes)
             manifest = writer.finish(source, snapshot.leaves, base)
             if kept := keep_foreign_backup(target, manifest):
-                text = "the old file has more keys, and may be of another cluster"
+                text = "the old file has more keys, and may be from another cluster"
                 options.warn(f"{text}: it is kept as {show(str(kept))}")
         if not source.incomplete:
             snapshot.note_finished()

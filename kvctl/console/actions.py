@@ -157,12 +157,12 @@ class Runner:
         result = msgspec.json.decode(outcome.out)
         blast = result.get("blast") or {}
         risks = tuple(map(str, result.get("risks", ())))
-        breaks = bool(blast.get("lose_quorum_count")) or any("quorum" in risk for risk in risks)
+        quorum_risks = result.get("quorum_risks", ())
         return Preview(
             would=str(result.get("would", "")),
             # The figures say how many quorums would be lost.
-            risks=tuple(risk for risk in risks if not (blast and "quorum" in risk)),
-            breaks_quorum=breaks,
+            risks=tuple(risk for risk in risks if not (blast and risk in quorum_risks)),
+            breaks_quorum=bool(quorum_risks),
             quorums=_quorum_texts(blast) if blast else (),
         )
 

@@ -395,7 +395,7 @@ class Console(App[None]):
             self.add_event(DEMO_STEP(narration=line), "demo")
             self._told = line
         if self.story.over:
-            self.state.notice = "the story has ended: press q to close the console and print it"
+            self.state.notice = "the demo has ended: press q to close the console and print it"
 
     async def on_event(self, event: events.Event) -> None:
         """Queue keys and pastes, and handle every other event at once."""
@@ -774,7 +774,7 @@ class Console(App[None]):
         if self.is_web and call.uses_host and not plain_up_or_down:
             return "a console in a browser cannot use the files and programs of its host"
         if call.needs_terminal and not (call.path == LOAD.argv and self.traffic is not None):
-            return "this needs a terminal of its own, or never ends"
+            return "this command needs a terminal of its own, or never ends"
         return ""
 
     async def confirmed(self, action: Action, call: Invocation) -> bool:

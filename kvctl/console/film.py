@@ -129,7 +129,7 @@ class FilmConsole(Console):
         """The scene with its command and the film's keys, and below them the caption."""
         if self.printer is not None or (self.has_controls and self._closes_at is None):
             return []
-        keys = "space goes on · q quits " if self.is_paused else "space pauses · q quits "
+        keys = "space resumes · q quits " if self.is_paused else "space pauses · q quits "
         if self._closes_at is not None:
             keys = f"ends in {max(0, self._closes_at - monotonic()):.0f}s unless you press a key "
         width = self.size.width

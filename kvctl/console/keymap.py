@@ -202,7 +202,7 @@ APP_KEYS = (
         keys="space",
         action="hold",
         label="Freeze",
-        about="freeze the display, or let it go on",
+        about="freeze the display, or resume it",
     ),
     Key(
         id="palette",
@@ -372,7 +372,7 @@ PROMPT_KEYS = (
         keys="up",
         action="recall(1)",
         label="Earlier",
-        about="bring back the line before",
+        about="recall the previous command",
         show=True,
     ),
     Key(
@@ -380,7 +380,7 @@ PROMPT_KEYS = (
         keys="down",
         action="recall(-1)",
         label="Later",
-        about="bring back the line after",
+        about="recall the next command",
     ),
     Key(
         id="prompt_end",

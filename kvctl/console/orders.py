@@ -18,7 +18,7 @@ PARTITION, SCENARIO = "partition", "scenario"
 ADD, REPLACE = "add", "replace"
 PROCESSES = {
     "kill": "SIGKILL, as in a crash: the node stops at once, and is started when the fault ends.",
-    "stop": "SIGTERM: the node stops in order, and is started when the fault ends.",
+    "stop": "SIGTERM: the node stops gracefully, and is started when the fault ends.",
     "pause": "SIGSTOP: the process stays, but answers nothing until the fault ends.",
     "wipe": "Kills the node and DELETES ITS DATA. It starts empty when the fault ends.",
 }
@@ -42,7 +42,7 @@ def fault_kinds(nodes: Sequence[str], scenarios: Mapping[str, str]) -> dict[str,
     part = Asked("share", "of its messages: 30%", "30%")
     side = Asked("side", choices=tuple(nodes), many=True)
     kinds = {kind: Kind(about, (node, lasts)) for kind, about in PROCESSES.items()}
-    kinds["restart"] = Kind("Stops the node in order, and starts it again.", (node,))
+    kinds["restart"] = Kind("Stops the node gracefully, and starts it again.", (node,))
     kinds[PARTITION] = Kind(
         "A network partition between the marked nodes and all others. Clients reach both sides.",
         (side, lasts),
@@ -61,7 +61,9 @@ def fault_kinds(nodes: Sequence[str], scenarios: Mapping[str, str]) -> dict[str,
     kinds["skew"] = Kind("The clock of a node is wrong.", (node, clock, lasts))
     stale, items = Asked("time", "how stale: 2s", "2s"), Asked("rate", "items a second: 20", "20")
     kinds["lag"] = Kind("DynamoDB reads without ConsistentRead are stale.", (node, stale, lasts))
-    kinds["throttle"] = Kind("A node admits only so many DynamoDB items.", (node, items, lasts))
+    kinds["throttle"] = Kind(
+        "Limits the DynamoDB items per second that a node accepts.", (node, items, lasts)
+    )
     if scenarios:
         name = Asked(SCENARIO, choices=tuple(scenarios))
         kinds[SCENARIO] = Kind("Runs a written series of faults, with load and a verdict.", (name,))
@@ -92,16 +94,14 @@ def fault_command(draft: Draft, nodes: Sequence[str], cluster: str = "") -> Acti
 
 def change_kinds(members: Sequence[str], outside: Sequence[str]) -> dict[str, Kind]:
     """Return the changes of a cluster with these members, and these nodes that wait outside."""
-    nobody = "no node waits outside: choose `add` first"
+    nobody = "no node is waiting to join: choose `add` first"
     old = Asked("node", choices=tuple(members))
     new = Asked("new", "" if outside else nobody, choices=tuple(outside))
     return {
-        ADD: Kind("Starts one more node on this machine. It waits outside until it joins."),
-        "join": Kind(
-            "A node from outside becomes a member, and takes its share of the data.", (new,)
-        ),
+        ADD: Kind("Starts one more node on this machine. It owns no data until it joins."),
+        "join": Kind("A new node becomes a member, and takes its share of the data.", (new,)),
         "leave": Kind("A member hands all its data to the others, and leaves.", (old,)),
-        REPLACE: Kind("A node from outside takes the place of a member.", (old, new)),
+        REPLACE: Kind("A new node takes the place of a member.", (old, new)),
         "force-remove": Kind(
             "Removes a member that is gone for good, WITHOUT COPYING ITS DATA. The last resort.",
             (old,),

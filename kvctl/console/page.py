@@ -31,7 +31,7 @@ from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.toast import Toast
 from kvctl.console.widgets.tones import TONE_CLASSES, Cached
 
-COMMAND_HINT = "name of a screen, or any kvctl command; tab completes, up brings back"
+COMMAND_HINT = "name of a screen, or any kvctl command; tab completes, up recalls"
 WIDTHS = [(0, "-tiny"), (60, "-narrow"), (110, "-wide")]
 HEIGHTS = [(0, "-low"), (20, "-short"), (30, "-tall")]
 """The classes of a page, each with the size from which the page has it."""

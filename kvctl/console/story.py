@@ -62,7 +62,7 @@ class Story:
         while not (path.exists() and self._log.stat().st_size):
             if self._process.poll() is not None or time.monotonic() > deadline:
                 raise KvError(
-                    f"the story did not start:\n{self._log.read_text(errors='replace')[-500:]}"
+                    f"the demo did not start:\n{self._log.read_text(errors='replace')[-500:]}"
                 )
             time.sleep(LOOK_S)
         return [

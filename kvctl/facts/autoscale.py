@@ -231,7 +231,7 @@ def _shrink(seen: Observation, cause: str, reason: str) -> Decision:
         text = f"{reason}, but {seen.members[-1]} is under maintenance"
         return Decision(Do.WAIT, "maintenance", text)
     if seen.last_is_needed:
-        text = f"{reason}, but without {seen.members[-1]} a rack could not be lost"
+        text = f"{reason}, but without {seen.members[-1]} the loss of a rack would cost quorums"
         return Decision(Do.REST, "at-racks", text)
     if seen.leave_problems:
         text = f"{reason}, but without {seen.members[-1]}, {'; '.join(seen.leave_problems)}"

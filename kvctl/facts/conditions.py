@@ -115,7 +115,7 @@ def _roots_equal(cluster: ClusterReport) -> str:
         found = {owner: roots[owner].get(partition) for owner in owners}
         untold = [owner for owner, root in found.items() if root is None]
         if untold:
-            return f"{untold[0]} did not tell the root of partition {partition}"
+            return f"{untold[0]} did not report the Merkle root of partition {partition}"
         if len(set(found.values())) > 1:
             unlike.append(partition)
     if unlike:

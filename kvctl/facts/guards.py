@@ -29,7 +29,7 @@ def newcomer_problem(cluster: ClusterReport, node: str) -> KvError | None:
         return Invalid(problem, "kvctl node ls")
     if waits is None:
         return NoSuchObject(
-            f"no node {node} waits outside this cluster",
+            f"no node {node} is waiting to join this cluster",
             suggest(
                 "kvctl node add {}, or kvnode run --name {} --join HOST:PORT of a member",
                 node,
@@ -45,7 +45,7 @@ def member_problem(cluster: ClusterReport, node: str) -> KvError | None:
         return None
     if any(one.member.id == node for one in cluster.outside):
         return NoSuchObject(
-            f"{node} is no member: it waits outside, and owns nothing",
+            f"{node} is not a member: it has not joined, and owns no data",
             suggest("kvctl node stop {}", node),
         )
     return NoSuchObject(f"the cluster has no member {node}", "kvctl node ls")
@@ -78,7 +78,7 @@ def removal_problem(cluster: ClusterReport, node: str) -> KvError | None:
     gave_all = node in cluster.ring.leaving and not cluster.ring.moves
     if up >= majority(members) and not gave_all:
         return Refused(
-            f"{up} of {members} members are up, a majority: nothing need be lost",
+            f"{up} of {members} members are up, a majority: the node can be removed without force",
             suggest("kvctl cluster replace {} NEW, or kvctl cluster leave {}", node, node),
         )
     return None

@@ -100,7 +100,7 @@ def unsure(report: NodeReport) -> str:
     """
     if report.recovering:
         return "is still refilling its disk"
-    return "casts no votes yet" if report.voteless else ""
+    return "cannot vote in mode strong yet" if report.voteless else ""
 
 
 def unsure_of(cluster: ClusterReport) -> dict[str, str]:

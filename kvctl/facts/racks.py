@@ -69,7 +69,9 @@ def racks_text(losses: Sequence[RackLoss]) -> str:
         f"losing rack {loss.name} costs {loss.cost_text}" for loss in losses if loss.without_quorum
     ]
     names = ", ".join(loss.name for loss in losses)
-    return "; ".join(costly) or (f"any one of the racks {names} can be lost" if losses else "")
+    return "; ".join(costly) or (
+        f"quorums survive the loss of any one of the racks {names}" if losses else ""
+    )
 
 
 def changed_racks(cluster: ClusterReport) -> Racks:

@@ -40,7 +40,7 @@ def decide_replacement(cluster: ClusterReport, after_s: float, staged: int) -> D
         return None
     answering, members = len(reports_of(cluster)), len(ring.members)
     if answering < majority(members):
-        text = f"only {answering} of {members} members answer: a minority replaces nobody"
+        text = f"only {answering} of {members} members answer: a replacement needs a majority"
         return Decision(Do.WAIT, "minority", text)
     exempt = under_maintenance(cluster)
     down_ms = {node: down_for_ms(cluster, node) for node in absent if node not in exempt}

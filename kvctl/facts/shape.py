@@ -277,7 +277,7 @@ def _warnings(plan: Plan, cluster: ClusterReport) -> Iterator[str]:
 def _ungrouped_warnings(plan: Plan) -> Iterator[str]:
     """Say why a plan does not keep the groups."""
     if plan.fewest_moves:
-        reason = "disks lack the room" if must_fit(plan) else "a forced removal has no time"
+        reason = "disks lack the room" if must_fit(plan) else "a forced removal is too urgent"
         yield (
             f"{reason} to keep the groups, so this plan makes the fewest moves. "
             "The next plan that fits the disks restores the groups"
@@ -298,7 +298,7 @@ def _rack_warnings(plan: Plan) -> Iterator[str]:
     for change in plan.changes:
         if change.kind == ChangeKind.JOIN and change.member and change.member.rack in full:
             yield (
-                f"{change.node} relieves only rack {change.member.rack}, so that it can still be lost: "
+                f"{change.node} relieves only rack {change.member.rack}, so that quorums survive its loss: "
                 f"the next node belongs in rack {rack}"
             )
 

@@ -59,9 +59,9 @@ def _owner_sets(ring: Ring) -> list[tuple[int, set[str]]]:
 def _not_counted(report: NodeReport, others: Collection[NodeReport]) -> str:
     """Why a node that answers cannot be relied on for a quorum; empty if it can."""
     if report.recovering:
-        return f"counts for no quorum yet ({report.unsure or unsure(report)})"
+        return f"does not count for quorums yet ({report.unsure or unsure(report)})"
     if report.voteless or report.holes:
-        return unsure(report) or f"casts no votes for {report.holes} keys"
+        return unsure(report) or f"cannot vote on {report.holes} damaged strong keys"
     if damage := damage_text(report):
         return damage
     if report.problem or not report.writable:

@@ -45,7 +45,7 @@ def load(name: str, check: CommandCheck | None = None) -> Lab:
     if not path.exists():
         raise NoSuchObject(f"there is no file {name!r}", "kvctl learn --list")
     if not path.is_file():
-        raise Invalid(f"{name} is no regular file: name a TOML file")
+        raise Invalid(f"{name} is not a regular file: name a TOML file")
     try:
         return parse(read_text(path), check)
     except (TomlError, LabError) as error:

@@ -193,7 +193,7 @@ class ScriptReader:
         if name not in self._names and name not in self._facts:
             known = [*sorted(self._names), *self._facts]
             raise LabError(
-                f"{braced:.60} is no fact, and no `let` before it: {nearest(name, known)}"
+                f"{braced:.60} is not a fact, and no earlier `let` defines it: {nearest(name, known)}"
             )
         params = self._facts.get(name, ())
         if len(args) != len(params) or not all(map(self._fits, args, params)):
@@ -220,7 +220,7 @@ class ScriptReader:
         places = [at for at, word in enumerate(words) if word in OPERATORS]
         if len(places) != 1 or not 0 < places[0] < len(words) - 1:
             raise LabError(
-                f"`{' '.join(words):.60}` is no comparison: write two values with one of "
+                f"`{' '.join(words):.60}` is not a comparison: write two values with one of "
                 f"{' '.join(OPERATORS)} between them, and spaces around it"
             )
         (at,) = places
@@ -229,7 +229,9 @@ class ScriptReader:
             raise LabError(f"`{' '.join(words):.60}` measures nothing: a fact goes in braces")
         for literal in (left.literal, right.literal):
             if words[at] in _ORDER and literal is not None and not _NUMBER.fullmatch(literal):
-                raise LabError(f"{words[at]} compares plain numbers, and `{literal:.40}` is none")
+                raise LabError(
+                    f"{words[at]} compares plain numbers, and `{literal:.40}` is not a number"
+                )
         return Comparison(left, words[at], right)
 
     def line(self, text: str) -> ScriptLine:
@@ -257,14 +259,14 @@ class ScriptReader:
             case "mark" if not rest:
                 return Mark()
         raise LabError(
-            f"`{text:.60}` is no line of a lab: write `kvctl COMMAND`, `let NAME = TEXT`, "
+            f"`{text:.60}` is not a valid line of a lab: write `kvctl COMMAND`, `let NAME = TEXT`, "
             "`if CONDITION then kvctl COMMAND`, "
             f"`until CONDITION`, `fill PREFIX COUNT VALUE`, `sleep SECONDS` or `mark`"
         )
 
     def _words(self, text: str) -> list[Template]:
         if any(isinstance(part, Reference) and part.args for part in self.template(text).parts):
-            raise LabError("a fact with arguments cannot stand in a command: name it with `let`")
+            raise LabError("a fact with arguments cannot be used in a command: name it with `let`")
         try:
             return [self.template(word) for word in shlex.split(text)]
         except LabError:

@@ -102,7 +102,7 @@ def _free_address(cluster: Cluster, ring: Ring, but: Collection[str]) -> str:
             with suppress(OSError):
                 probe.bind(("127.0.0.1", port))
                 return f"127.0.0.1:{port}"
-    raise LaunchFailed(f"no port after {last} is free", "end what listens there")
+    raise LaunchFailed(f"no port after {last} is free", "stop the process that listens there")
 
 
 def add(cluster: Cluster, node: NodeSpec) -> Process:
@@ -132,13 +132,13 @@ def _wait_known(cluster: Cluster, node: NodeSpec, process: Process) -> None:
     while True:
         if not processes.alive(process):
             words = cluster.last_words(node.name)
-            raise LaunchFailed(f"{node.name} ended while starting. Its last words:\n{words}")
+            raise LaunchFailed(f"{node.name} ended while starting. Its last output:\n{words}")
         with suppress(KvError), cluster.client() as client:
             if not unaware(client, node.name):
                 return
         if time.monotonic() > deadline:
             raise LaunchFailed(
-                f"not every member came to know {node.name} within {START_S:.0f} s",
+                f"not every member discovered {node.name} within {START_S:.0f} s",
                 suggest("kvctl node logs {}", node.name),
             )
         time.sleep(LOOK_S)

@@ -385,7 +385,9 @@ class Cluster:
                 f"{name} cannot start, because the disk of {self.path} is full ({free} bytes left)",
                 "free some space there, or set KVCTL_HOME to a directory on another disk",
             )
-        raise LaunchFailed(f"{name} ended while starting. Its last words:\n{self.last_words(name)}")
+        raise LaunchFailed(
+            f"{name} ended while starting. Its last output:\n{self.last_words(name)}"
+        )
 
     def former(self, addresses: list[str] | None = None) -> set[str]:
         """The names of the nodes that have left the cluster.
@@ -417,7 +419,8 @@ class Cluster:
         self.wait_sees(name, others | {name}, {name: process}, time.monotonic() + START_S)
         if all(node.name != name for node in self.spec.nodes):
             raise LaunchFailed(
-                f"{name} has left the cluster, and its disk never returns", "kvctl node add"
+                f"{name} has left the cluster, and cannot rejoin with its old data",
+                "kvctl node add",
             )
 
     def _cut_off(self, name: str, others: set[str]) -> set[str]:
@@ -562,7 +565,7 @@ def _holder(port: int) -> tuple[str, str]:
             ):
                 what = f" (pid {entry.pid}, {psutil.Process(entry.pid).name()}, listens there)"
                 return what, _end_of(entry.pid)
-    return "", "end what listens there"
+    return "", "stop the process that listens there"
 
 
 def _end_of(pid: int) -> str:

@@ -19,7 +19,7 @@ from kvnode.protocol.requests import Event
 
 BY_HAND = "an operator stopped it"
 SIGNALLED = "it stopped cleanly, at a signal from outside"
-KILLED = "its process was killed from outside, and left no last words"
+KILLED = "its process was killed from outside, and logged no reason"
 TAIL_BYTES = 8_192
 
 

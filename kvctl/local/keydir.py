@@ -173,7 +173,7 @@ class KeyDirectory:
         password, file = self.named(name).password, self.path / f"{name}.aws"
         if not password:
             hint = suggest("kvctl auth password {} --dir {}", name, self.path)
-            raise Invalid(f"{name} has no password, from which its AWS secret would follow", hint)
+            raise Invalid(f"{name} has no password, from which to derive its AWS secret", hint)
         with self._locked(), _as_invalid():
             secret = access_secret(self._cluster_key().secret, name.encode(), password)
             text = f"[default]\naws_access_key_id = {name}\naws_secret_access_key = {secret}\n"
@@ -237,7 +237,7 @@ class KeyDirectory:
             raise Conflict(f"{self.list_file} has an identity {name} already", hint)
         for other in listed.values():
             if cert and other.cert == cert:
-                raise Conflict(f"this certificate is that of {other.name} already")
+                raise Conflict(f"this certificate already belongs to {other.name}")
         for file in (self.key_file(name), self.password_file(name)):
             if os.path.lexists(file):
                 raise Conflict(f"{file} exists, and is not overwritten", "choose another name")

@@ -33,7 +33,7 @@ class KeySizes(NamedTuple):
         if self.kind != "string":
             limit = min(limit, config.PAIR_BYTES_CEILING - config.PAGE_OVERHEAD_BYTES)
         if self.pair_bytes > limit:
-            return f"it needs a pair of {self.pair_bytes:,} bytes; the most is {limit:,}"
+            return f"it needs {self.pair_bytes:,} bytes for a key and its value; the limit is {limit:,}"
         return ""
 
     def cache_problem(self) -> str:
@@ -41,7 +41,7 @@ class KeySizes(NamedTuple):
         if self.kind == "stream":
             return "a cache holds no streams"
         if self.total_bytes > (limit := config.PAIR_BYTES_CEILING):
-            return f"it has {self.total_bytes:,} bytes; the most in a cache is {limit:,}"
+            return f"it has {self.total_bytes:,} bytes; the limit in a cache is {limit:,}"
         return self.problem()
 
 

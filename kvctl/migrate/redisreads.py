@@ -77,7 +77,7 @@ def read_keys(
         if isinstance(length, ResponseError):
             yield Unreadable(header.key, str(length))
         elif header.kind == "string" and length > PAIR_BYTES_CEILING:
-            text = f"it has {length:,} bytes; the most is {PAIR_BYTES_CEILING:,}"
+            text = f"it has {length:,} bytes; the limit is {PAIR_BYTES_CEILING:,}"
             yield Unreadable(header.key, text)
         elif header.kind == "stream" or (header.kind == "hash" and field_ttls):
             large.append(header)

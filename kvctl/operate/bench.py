@@ -73,7 +73,7 @@ class Plan(Struct, frozen=True, kw_only=True):
             or self.value_bytes < 0
             or (self.rate is not None and self.rate <= 0)
         ):
-            return "duration, keys and rate must be above 0, value-size not below"
+            return "duration, keys and rate must be above 0, and value-size at least 0"
         return ""
 
 

@@ -143,7 +143,7 @@ def _as_one_value(spool: PartSpool) -> Sibling | None:
 def _siblings_refusal(client: Client, key: bytes, values: Sequence[Sibling]) -> KvError | None:
     """Why siblings fit no put, or why an older node would take only the first ones."""
     if len(values) > config.SIBLINGS_MAX:
-        return Conflict(f"it has {len(values)} siblings, the most is {config.SIBLINGS_MAX}")
+        return Conflict(f"it has {len(values)} siblings; the limit is {config.SIBLINGS_MAX}")
     sizes = [len(each.value) for each in values]
     room = config.FRAME_BYTES_MAX - config.PAIR_BYTES_CEILING
     if sum(sizes) > room:

@@ -69,7 +69,7 @@ class FieldDraft:
         """
         values = (latest or self.item).siblings
         if [value.kind for value in values] != [self.kind]:
-            raise Conflict(f"the key is no {self.kind} any more")
+            raise Conflict(f"the key is no longer a {self.kind}")
         members = values[0].members
         assert members is not None
         if isinstance(members, dict):

@@ -138,7 +138,7 @@ class CommandLauncher:
             raise LaunchFailed(f"{line}: {error}", "see kvctl autoscale --launcher") from error
         if done.returncode:
             words_of = (done.stderr or done.stdout).strip()[-400:]
-            raise LaunchFailed(f"{line} ended with {done.returncode}: {words_of}")
+            raise LaunchFailed(f"{line} exited with code {done.returncode}: {words_of}")
 
 
 def command_words(text: str) -> list[str]:

@@ -59,7 +59,7 @@ def inflict_on(
         heal(client, fault.id, timeout)
         what = f"{fault.kind} was not set"
         if any(error.applied == "maybe" for error in told.failed.values()):
-            what += f" (where it was after all, it ends by itself within {for_ms / 1000:g}s)"
+            what += f" (if a node did apply it, it expires within {for_ms / 1000:g}s)"
         failed = refused or told.failed
         hint = next((error.hint for error in failed.values() if error.hint), "kvctl fault ls")
         raise worst(failed, what, hint)

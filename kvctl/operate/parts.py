@@ -289,7 +289,7 @@ class PartWriter:
         if part.size > config.PAIR_BYTES_CEILING and not _halves(part):
             most = config.PAIR_BYTES_CEILING
             raise Invalid(
-                f"an element needs {part.size} bytes, the most is {most} ({PAIR_SETTING})"
+                f"an element needs {part.size} bytes; the limit is {most} ({PAIR_SETTING})"
             )
         args: tuple[bytes, ...] = b"%d" % kind_of(part.meta), part.value
         if tree:

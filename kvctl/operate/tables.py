@@ -109,7 +109,7 @@ def locate(client: Client, name: str, parts: Sequence[str]) -> ItemPlace:
             client_key(item_key(table.schema, given)), "/".join((name, *parts)).encode(), table
         )
     except (ApiError, UnicodeError) as error:
-        raise Invalid(f"this is no key of {name}: {error}") from None
+        raise Invalid(f"this is not a valid key of {name}: {error}") from None
 
 
 def _readable(record: bytes, form: Callable[[bytes], bytes] = bytes) -> bytes:

@@ -130,9 +130,12 @@ def _head(cluster: ClusterReport, quorums: Quorums, up: int, versions: set[str])
             ["  lost: too few owners answer; the data is kept. next: kvctl check"]
             * bool(quorums.lost)
         ),
-        *(f"  {show(node)} {why}: no quorum counts it" for node, why in unsure_of(cluster).items()),
-        *([f"MIXED: {show(protocols(cluster.reports))}"] * quorums.mixed),
-        *(f"STRANGER: {show(text)}" for text in strangers(cluster)),
+        *(
+            f"  {show(node)} {why}: it does not count for quorums"
+            for node, why in unsure_of(cluster).items()
+        ),
+        *([f"MIXED PROTOCOLS: {show(protocols(cluster.reports))}"] * quorums.mixed),
+        *(f"ADDRESS CONFLICT: {show(text)}" for text in strangers(cluster)),
         *(["SPLIT: nodes that are up do not reach each other"] * quorums.split),
         *(f"  side {i}: {show(text)}" for i, text in split_sides(quorums)),
         *([f"  {quorums.puts_text}"] * quorums.split),
@@ -147,7 +150,7 @@ def split_sides(quorums: Quorums) -> Iterator[tuple[int, str]]:
 def _dropped(cluster: ClusterReport) -> tuple[str, ...]:
     """A line that says how many messages nodes dropped lately, if there were any."""
     count = sum(one.count for report in reports_of(cluster) for one in report.nonsense)
-    dropped = f"nodes dropped {tally(count, 'message')} that made no sense: kvctl check"
+    dropped = f"nodes dropped {tally(count, 'malformed message')}: kvctl check"
     return (dropped,) if count else ()
 
 
@@ -226,7 +229,7 @@ def _guests(cluster: ClusterReport) -> tuple[str, ...]:
     clients = sum(door.connections for door in doors)
     commands = sum(door.per_s for door in doors)
     who = " and ".join(sorted({show(door.protocol) for door in doors if door.connections}))
-    text = f"front doors: {tally(clients, 'client')} of {who}, {commands:,.0f} commands/s"
+    text = f"connected: {tally(clients, 'client')} of {who}, {commands:,.0f} commands/s"
     return (text,) if clients else ()
 
 

@@ -9,6 +9,7 @@ from kvctl.facts.diagnosis.shared import without_repeats
 from kvctl.facts.evidence import Evidence
 from kvctl.facts.health import span
 from kvctl.facts.rules import NOTE, Finding
+from kvctl.labels import label_of
 from kvctl.output import Object, Table, View, escape, show, utc
 
 if TYPE_CHECKING:
@@ -61,7 +62,7 @@ def finding_object(finding: Finding) -> Object:
 def headline(finding: Finding) -> str:
     """A finding in one line."""
     label = " (injected)" if finding.injected else ""
-    return f"[{finding.state}] {finding.rule}: {_detail(finding)}{label}"
+    return f"[{finding.state}] {label_of('rule', finding.rule)}: {_detail(finding)}{label}"
 
 
 def _detail(finding: Finding) -> str:

@@ -38,6 +38,9 @@ SUBSETS_MAX = 2_000
 WIDTH = 64
 """How many cells wide the picture of the ring is."""
 
+NOT_FOUND = "not found"
+"""The result of a read that finds no value."""
+
 Records: TypeAlias = Mapping[NodeId, Record | None]
 """The record of each node, decoded. None if what it sent is no record."""
 
@@ -313,7 +316,7 @@ def read_results(told: m.Explained, r: int, wall_ms: int) -> dict[str, tuple[Nod
     for nodes in islice(subsets, SUBSETS_MAX):
         merged: Record = reduce(merge, (held[node] for node in nodes), ())
         values = dict.fromkeys(version_text(v) for v in live(merged, wall_ms))
-        results.setdefault(" + ".join(values) or "not found", nodes)
+        results.setdefault(" + ".join(values) or NOT_FOUND, nodes)
     return results
 
 

@@ -118,7 +118,7 @@ def faults_view(command: str, faults: Sequence[Listed], wall_ms: int) -> View:
         for f in faults
     )
     columns = ("ID", "TARGET", "KIND", "SINCE", "LEFT", "STATE", "VALUE")
-    table = Table(columns, rows, below=("no faults are in force",) * (not rows))
+    table = Table(columns, rows, below=("no faults are active",) * (not rows))
     return View(command, {"faults": objects, "count": len(objects)}, table, objects)
 
 

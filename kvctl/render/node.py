@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from kvctl.facts.health import size, span
+from kvctl.labels import label_of
 from kvctl.output import Json, Object, Table, View, aligned, show, tally, to_json, utc
 from kvctl.render.cluster import Faults, nodes_json
 from kvnode.protocol.reports import NodeReport
@@ -33,19 +34,19 @@ GROUPS = {
         "problem": "because",
     },
     "Requests of the last minute": {
-        "p50_ms": "half of them within", "p99_ms": "99% of them within",
-        "avoided": "nodes it does not wait for", "turns": "turns by length",
+        "p50_ms": "p50 latency", "p99_ms": "p99 latency",
+        "avoided": "nodes it does not wait for", "turns": "event loop iterations",
     },
-    "Front doors": {"doors": "clients of"},
+    "Client ports": {"doors": "connections"},
     "Healing": {
         "hints_held": "hints it keeps for others", "hints_for_it": "hints others keep for it",
-        "needs_repair": "partitions that differ", "recovering": "partitions being made whole",
-        "voteless": "partitions without its vote", "holes": "keys without its vote",
-        "waived": "partitions given up", "nonsense": "messages dropped as nonsense",
+        "needs_repair": "partitions that differ", "recovering": "partitions being refilled",
+        "voteless": "partitions it cannot vote in", "holes": "damaged strong keys",
+        "waived": "partitions with accepted loss", "nonsense": "malformed messages dropped",
     },
     "Process": {
         "uptime_s": "up for", "pid": "pid", "rss_bytes": "memory", "version": "version",
-        "boot": "starts of this disk", "incarnation": "incarnation", "disk_id": "disk",
+        "boot": "starts with this disk", "incarnation": "incarnation", "disk_id": "disk",
         "protocol": "member protocol", "at": "its clock",
     },
 }  # fmt: skip
@@ -71,10 +72,11 @@ def _groups(data: Object) -> Iterator[tuple[str, Mapping[str, str]]]:
 
 
 def _group(title: str, names: Mapping[str, str], data: Object) -> str:
-    rows = [(f"  {told}", measured(name, data.get(name))) for name, told in names.items()]
     # A side and a reason are there only if something is wrong.
     rows = [
-        row for row in rows if row[1] != "-" or row[0] not in ("  because", "  side of the split")
+        (f"  {label}", measured(name, data.get(name)))
+        for name, label in names.items()
+        if data.get(name) is not None or name not in ("problem", "side")
     ]
     return "\n".join([title, *list(aligned(("", ""), rows, frozenset()))[1:]])
 
@@ -173,10 +175,13 @@ def stats_view(report: NodeReport) -> View:
         "counters": report.counters,
     }
     table = Table(("COUNTER", "VALUE"), rows, frozenset({"VALUE"}))
-    told = [
-        (show(name).removesuffix("_us").removesuffix("_bytes"), measured(name, value))
+    told = sorted(
+        (
+            show(label_of("counter", name)).removesuffix("_us").removesuffix("_bytes"),
+            measured(name, value),
+        )
         for name, value in counters
-    ]
+    )
     text = "\n".join(aligned(("COUNTER", "VALUE"), told, frozenset({"VALUE"})))
     return View("node.stats", data, table, text=text)
 

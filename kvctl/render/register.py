@@ -98,11 +98,11 @@ def register_read(told: m.Explained) -> Iterator[str]:
     if answering < need:
         yield f"  Unavailable: {answering} of the owners answer"
     elif (intent := values[newest].intent) and intent.staged and not intent.committed:
-        yield f"  {_value(values[newest])}   unless the transaction commits that is staged on it"
+        yield f"  {_value(values[newest])}   unless the transaction that has locked it commits"
     elif len(alike[newest]) >= need:
         yield f"  {_value(values[newest])}   accepted by {have}"
     else:
-        yield f"  what a round decides: so far only {have} accepted the last write"
+        yield f"  undecided until the next consensus round: so far only {have} accepted the last write"
 
 
 def _accepted(register: m.RegisterState | None) -> Version | None:

@@ -157,7 +157,7 @@ def partition_view(
         "why": why.text if why is not None else None,
         "ends": why.ends if why is not None else None,
     }
-    word = "all owners hold the same" if alike else show(str(why))
+    word = "all owners hold the same data" if alike else show(str(why))
     below = (word, *([f"{', '.join(untold)} did not answer"] if untold else []))
     trace = max(traces, key=lambda t: (t.keys_repaired > 0, t.ended_ms), default=None)
     data["exchange"] = None

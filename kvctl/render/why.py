@@ -19,6 +19,7 @@ from kvctl.output import Object, Table, View, cells, key_fields, show, suggest, 
 from kvctl.render.collections import quoted, readable
 from kvctl.render.dots import LEGEND, Dot, DotNames, by_time, dot_of, dots_in, seen_by
 from kvctl.render.explain import (
+    NOT_FOUND,
     combined,
     hints_of,
     read_results,
@@ -413,7 +414,7 @@ def _value(version: Version) -> str:
 
 
 def _returning(result: str) -> str:
-    return "finds no value" if result == "not found" else f"returns {result}"
+    return "finds no value" if result == NOT_FOUND else f"returns {result}"
 
 
 def _duration(ms: int) -> str:

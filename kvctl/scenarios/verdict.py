@@ -105,7 +105,7 @@ class Verdict(Struct, frozen=True, kw_only=True):
         judged = self.judgement
         lines = [f"{self.scenario}, seed {self.seed}: {len(judged.violations)} violations"]
         lines += [f"  {v.claim} of {v.key!r}: {v.text}" for v in judged.violations[:TOLD_MAX]]
-        lines += [f"  not judged: {why}" for why in judged.unjudged[:TOLD_MAX]]
+        lines += [f"  not checked: {why}" for why in judged.unjudged[:TOLD_MAX]]
         lines += [f"  expected: {what}" for what in self.unmet]
         lines += [f"  data and logs are in {self.left_in}"] if self.left_in else []
         return "\n".join([*map(escape, lines), f"  again: {self.replay}"])

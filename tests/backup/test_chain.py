@@ -151,7 +151,7 @@ def test_a_chain_of_format_2_opens_in_every_release_under_any_names(tmp_path: Pa
     with pytest.raises(Invalid, match=r"since format-2\.kvbackup: No such file"), open_chain(last):
         pass
     shutil.copy(HERE / "format-1.kvbackup", tmp_path / "format-2.kvbackup")
-    with pytest.raises(Invalid, match="another backup now"), open_chain(last):
+    with pytest.raises(Invalid, match="replaced by another backup"), open_chain(last):
         pass
     shutil.copy(HERE / "format-2.kvbackup", tmp_path / "renamed")
     with open_chain(last) as chain:
@@ -168,7 +168,7 @@ def test_it_refuses_where_the_changes_cannot_be_known(monkeypatch) -> None:
         source = chain.last.manifest.source
         with pytest.raises(Refused, match="not of other"):
             chain.check_successor("other", source.taken_ms)
-        with pytest.raises(Refused, match="clocks have not reached"):
+        with pytest.raises(Refused, match="ahead of the cluster's clocks"):
             chain.check_successor(source.cluster, source.taken_ms - 1)
         monkeypatch.setattr(config, "BACKUP_CHAIN_MAX", 2)
         with pytest.raises(Refused, match="a chain of 2 files"):

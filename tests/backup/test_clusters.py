@@ -127,7 +127,7 @@ def shop():
 
 def test_a_chain_does_not_continue_in_another_cluster(shop):
     follow(shop, taken(shop))
-    with pytest.raises(Refused, match=f"is of cluster sim .id {A}., not of"):
+    with pytest.raises(Refused, match=f"is a backup of cluster sim .id {A}., not of"):
         follow(shop, taken(shop, cluster_id=A))
 
 

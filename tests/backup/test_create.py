@@ -292,7 +292,7 @@ def test_a_row_that_its_only_sender_has_lost_in_silence_fails_the_backup() -> No
     disk.tree.change(key, b"", disk.get(key).digest)
     disk.write({key: GONE})
 
-    with pytest.raises(KvError, match=r"the rows of n1 in slot \d+ do not fit"):
+    with pytest.raises(KvError, match=r"the rows of n1 in slot \d+ do not match"):
         back_up(world)
 
 

@@ -168,10 +168,10 @@ def test_an_empty_backup_is_not_restored_in_silence(tmp_path):
     assert "has no keys, but earlier ones have" in warnings[0]
 
     without_id = replace(empty, source=replace(empty.source, cluster_id=""))
-    with pytest.raises(Invalid, match="may be of another cluster"):
+    with pytest.raises(Invalid, match="may be from another cluster"):
         check_empty_choice(tmp_path, without_id, print)
     flip(earlier, -1)
-    with pytest.raises(Invalid, match="may be of another cluster"):
+    with pytest.raises(Invalid, match="may be from another cluster"):
         check_empty_choice(tmp_path, empty, print)
 
 

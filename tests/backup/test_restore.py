@@ -294,7 +294,7 @@ def test_an_end_that_reached_only_some_nodes_is_finished_and_undoes_no_write() -
 def test_a_pair_that_is_too_large_for_the_cluster_is_refused_before_anything_is_written() -> None:
     world = world_of(3, Settings(max_pair_bytes=100))
 
-    with pytest.raises(Invalid, match=r"a pair of 201 bytes; the limit of n1 is 100"):
+    with pytest.raises(Invalid, match=r"a key and value of 201 bytes; the limit of n1 is 100"):
         load(world, [*ENTRIES, BackupEntry(b"z", value(b"x" * 200), ())])
     assert world.well and not back_up(world)
 

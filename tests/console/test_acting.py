@@ -423,11 +423,12 @@ async def test_the_cost_is_told_once_in_figures() -> None:
         f'"lose_quorum_count":51,"partitions":256,"quorums":{counts.format(51, 154, 51)},'
         f'"quorums_before":{counts.format(0, 0, 256)},"sides":[{{"nodes":["n2"],"served":205}}]'
     )
-    risks = '"risks":["kill n1: without n1, 51 of 256 partitions would lose their quorum"]'
+    loss = '"without n1, 51 of 256 partitions would lose their quorum"'
+    risks = f'"risks":[{loss},"/quorum-lab/n1 is deleted"],"quorum_risks":[{loss}]'
     runner = Answering(Outcome(0, f'{{"would":"kill n1",{risks},"blast":{{{blast}}}}}', ""))
     found = await runner.preview(Action(("fault", "kill", "n1")))
     assert found.breaks_quorum
-    assert found.risks == ()
+    assert found.risks == ("/quorum-lab/n1 is deleted",)
     assert [line.split() for line in found.quorums] == [
         ["quorums", "lost", "one", "failure", "away", "safe"],
         ["now", "0", "0", "256"],

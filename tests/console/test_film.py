@@ -48,7 +48,7 @@ async def test_space_holds_the_script_back_and_other_keys_do_nothing():
         typed(app, "H", "3", "space")
         await asyncio.sleep(20)
         assert (app.story.replies, app.runner.lines, app.current_mode) == (0, [], "ring")
-        assert "space goes on" in screen_text(app)
+        assert "space resumes" in screen_text(app)
         typed(app, "space")
         await asyncio.sleep(3)
         assert app.story.replies == 1 and LAST.caption in screen_text(app)

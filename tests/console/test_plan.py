@@ -167,7 +167,7 @@ async def test_a_node_is_started_and_staged_from_the_screen() -> None:
     async with app.run_test(size=(120, 36)) as pilot:
         await settled(pilot)
         await pilot.press("0", "n", "right")
-        await until(pilot, lambda: "no node waits outside" in screen_text(app))
+        await until(pilot, lambda: "no node is waiting to join" in screen_text(app))
         await pilot.press("left", "enter")
         await until(pilot, lambda: runner.lines == ["kvctl node add"])
 

@@ -150,7 +150,7 @@ def test_hints_for_many_nodes_are_one_trouble() -> None:
     kept = tuple(hints(owner, 30) for owner in (N1, N2, N3))
     (trouble,) = troubles_of(seen(look(report(N1, hints=kept), report(N2), report(N3))), WALL)
     assert trouble.what == "90 hints for 3 nodes"
-    assert trouble.heals == "when in reach"
+    assert trouble.heals == "when reachable"
     assert trouble.command == ("hints", "deliver")
 
 
@@ -234,7 +234,7 @@ def test_what_makes_no_sense_is_told_and_not_shown() -> None:
     told = cluster()
     assert nonsense(told) == ""
     bad = msgspec.structs.replace(told.ring, owners=((0, 1, 9),) * 16)
-    assert "no members" in nonsense(msgspec.structs.replace(told, ring=bad))
+    assert "not members" in nonsense(msgspec.structs.replace(told, ring=bad))
     assert "as that of" in nonsense(
         msgspec.structs.replace(told, reports=(report(N2), report(N1), None))
     )

@@ -56,7 +56,10 @@ def test_each_rack_is_killed_under_load_and_every_strong_key_is_read_and_written
     for line in lines:
         ran = kvctl(*line.split())
         assert ran.code == 0, (line, ran.errors)
-    assert "any one of the racks a, b, c can be lost" in kvctl("status", "-o", "table").text
+    assert (
+        "quorums survive the loss of any one of the racks a, b, c"
+        in kvctl("status", "-o", "table").text
+    )
     assert kvctl("node", "can-stop", "--rack", "a", "n3").code == 8
     assert "no node is in rack 'd'" in kvctl("fault", "kill", "--rack", "d").errors
     with Client(timeout=20) as client, load() as acknowledged:

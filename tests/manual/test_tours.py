@@ -61,7 +61,7 @@ CONSOLE: list[Step] = [
     ("`:hints drop n2`", [r"WRITES MAY BE LOST[\s\S]*Type n2 to confirm"]),
     ("`n2` `enter`", ["the hints for n2 were dropped", r"hints 0\b"]),
     ("`H` `5`", [r"repaired \S+ ago[\s\S]*cart:1[\s\S]*\d+ hashes compared for about \d,\d{3} keys: 1 "]),
-    ("`0` `:node add`", ["a new node runs", "n6 ▇▇"]),
+    ("`0` `:node add`", ["a new node is running", "n6 ▇▇"]),
     ("`:cluster throttle 200KB/s`", ["the limit for moves is 200KB/s"]),
     ("`:cluster join n6`", [rf"1 copy in 6 moves, all to n6[\s\S]*{RING}[\s\S]*before .* after"]),
     ("`C`", [r"Commit the plan \w+[\s\S]*Do it \(y\)"]),

@@ -68,7 +68,9 @@ def test_a_stranger_at_the_address_of_a_member_costs_no_write_and_is_named(
     check = kvctl("check", "--connect", everybody)
     assert (check.code, f"[FAIL] addresses: {named}" in check.text) == (11, True), check.text
     assert "next: start kvnode on the host of n3" in check.text
-    assert f"STRANGER: {named}" in kvctl("status", "--connect", everybody, "-o", "table").text
+    assert (
+        f"ADDRESS CONFLICT: {named}" in kvctl("status", "--connect", everybody, "-o", "table").text
+    )
     with Client(prod.at["n3"]) as stranger:
         assert not list(stranger.scan())
 

@@ -110,7 +110,7 @@ def create(
 
     if every is not None:
         if since is not None or allow_incomplete:
-            raise Usage("--every cannot go with --since or --allow-incomplete")
+            raise Usage("--every cannot be used with --since or --allow-incomplete")
         _create_regularly(ctl, path, byte_rate(rate), every, keep, dry_run=dry_run)
         return
     if keep is not None:
@@ -119,10 +119,12 @@ def create(
     if path in ("", "-") or path.endswith("/") or (target.exists() and not target.is_file()):
         raise Usage(f"a backup needs the name of a file, not '{show(path)}'")
     if allow_incomplete and since is not None:
-        raise Usage("--allow-incomplete cannot go with --since: lost keys would count as deleted")
+        raise Usage(
+            "--allow-incomplete cannot be used with --since: lost keys would count as deleted"
+        )
     client = ctl.client()
     what = f"back up cluster {show(client.admin.ring().cluster)} to {show(path)}"
-    risks = ["that file is replaced, once the new one is whole"] if target.exists() else []
+    risks = ["that file is replaced, once the new one is complete"] if target.exists() else []
     if orphans := ", ".join(map(show, dependents(target))):
         risks.append(f"{orphans} cannot be restored without the replaced file")
     with ExitStack() as stack:
@@ -170,7 +172,7 @@ def _chosen_file(ctl: Ctl, path: str, at: str | None) -> str:
     if os.path.isdir(path):
         return str(backup_at(Path(path), None if at is None else moment_ms(at), ctl.note))
     if at is not None:
-        raise Usage(f"--at needs a directory of backups, and '{show(path)}' is none")
+        raise Usage(f"--at needs a directory of backups, and '{show(path)}' is not a directory")
     return path
 
 
@@ -246,7 +248,7 @@ def restore(
     if table is None and new_name is not None:
         raise Usage("--as needs --table")
     if table is not None and (overwrite or prefix is not None or ctl.shared.db):
-        raise Usage("--table cannot go with --db, --prefix or --overwrite")
+        raise Usage("--table cannot be used with --db, --prefix or --overwrite")
     newest_of = Path(path) if at is None and os.path.isdir(path) else None
     path = _chosen_file(ctl, path, at)
     if not merge:

@@ -146,7 +146,7 @@ def typed(draft: Path, before: bytes) -> bytes:
         raise Usage(f"{editor!r} cannot be started: {error}", "set EDITOR") from None
     if done.returncode:
         raise Invalid(
-            f"{editor} ended with {done.returncode}: nothing was written",
+            f"{editor} exited with code {done.returncode}: nothing was written",
             f"your text is in {draft}",
         )
     after = draft.read_bytes()

@@ -75,7 +75,7 @@ class Number(str):
 
 
 def _no_constant(name: str) -> NoReturn:
-    raise ValueError(f"{name} is no JSON value")
+    raise ValueError(f"{name} is not a JSON value")
 
 
 DECODER = json.JSONDecoder(
@@ -163,7 +163,7 @@ def from_fields(fields: Mapping[str, object], wall_ms: int) -> Line:
 def _fields(found: object, known: Collection[str]) -> dict[str, object]:
     """The members of an object by their names in lower case."""
     if not isinstance(found, Members):
-        raise Invalid('this is no object such as {"key": "a", "value": "b"}')
+        raise Invalid('this is not an object such as {"key": "a", "value": "b"}')
     fields: dict[str, object] = {}
     for given, value in found:
         name = given.lower()
@@ -181,7 +181,7 @@ def _line(key: bytes, fields: Mapping[str, object], wall_ms: int) -> Line:
             raise Invalid("it has neither a value nor siblings")
         values = [_value(fields)]
     elif fields.get("value") is not None:
-        raise Invalid("it has a value and siblings: only one of them can be meant")
+        raise Invalid("it has a value and siblings: keep only one of these fields")
     else:
         values = _values(fields, "siblings", shared=fields)
     register = _truth(fields.get("register"))
@@ -191,9 +191,7 @@ def _line(key: bytes, fields: Mapping[str, object], wall_ms: int) -> Line:
     if beside and not register:
         raise Invalid("only a register has values `beside` it: make them siblings")
     if len(values) > config.SIBLINGS_MAX:
-        raise Invalid(
-            f"it has {len(values)} siblings; puts can leave {config.SIBLINGS_MAX} at most"
-        )
+        raise Invalid(f"it has {len(values)} siblings; the limit is {config.SIBLINGS_MAX}")
     alive = tuple(each for each in values if not 0 < each.expires_at <= wall_ms)
     line = Line(key, alive, register, len(beside), _database(fields.get("db")))
     part, parts = _bits(fields, "part", 32), _bits(fields, "parts", 32)
@@ -210,7 +208,7 @@ def _values(fields: Mapping[str, object], name: str, shared: Mapping[str, object
     """The values in a list. shared: fields that hold for each value that does not have its own."""
     listed = fields[name]
     if not isinstance(listed, list) or not listed:
-        raise Invalid(f"the list of {name} is empty, or no list")
+        raise Invalid(f"the list of {name} is empty, or is not a list")
     return [_value({**shared, **_fields(each, VALUE_FIELDS)}) for each in listed]
 
 
@@ -247,7 +245,7 @@ def _bytes(text: str, encoding: object, what: str) -> bytes:
     match "utf-8" if encoding is None else str(encoding).lower():
         case "utf-8" | "utf8":
             if not is_text(text):
-                raise Invalid(f"the {what} has half of a surrogate pair, which is no character")
+                raise Invalid(f"the {what} has half of a surrogate pair, which is not a character")
             return text.encode()
         case "base64":
             try:
@@ -291,7 +289,7 @@ def _expiry(given: object) -> int:
             if low <= float(text) < high:
                 return round(float(text) * unit_ms)
         raise Invalid(
-            f"expires_at {text} is no Unix time in seconds or milliseconds; it is a moment, not a "
+            f"expires_at {text} is not a Unix time in seconds or milliseconds; it is a moment, not a "
             f"duration, and is left out for never"
         )
     try:

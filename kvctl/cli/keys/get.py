@@ -133,7 +133,7 @@ def note_strays(ctl: Ctl, item: Item, how: Reading) -> None:
             ctl.client(), item.key, WHOLE_OR_DESCRIBED, r=1, mode="eventual", via=how.via
         )
         if item.record[0] in local.record and local.siblings != item.siblings:
-            text = "a value of mode eventual stands beside this strong key: kvctl convert {}"
+            text = "this strong key also has a value of mode eventual: kvctl convert {}"
             ctl.note(suggest(text, item.key))
 
 

@@ -151,7 +151,7 @@ def _opened(file: IO[bytes]) -> Iterator[_Rewindable]:
         except (EOFError, zlib.error, gzip.BadGzipFile) as error:
             raise Invalid(f"the gzip file was cut off or is damaged: {error}") from None
         except UnicodeDecodeError as error:
-            text = f"the file begins as {error.encoding.upper()}, but does not go on so"
+            text = f"the file begins as {error.encoding.upper()}, but the rest is not valid in that encoding"
             raise Invalid(f"{text}: {error.reason}", "save it as UTF-8") from None
 
 
@@ -192,7 +192,7 @@ def _form(
     if not layout.header:
         note("there is no header line: the first column is the key, the second one the value")
     elif layout.header > head[0][0]:
-        note(f"the header is line {layout.header}: what stands above it is taken as a title")
+        note(f"the header is line {layout.header}: the lines above it are skipped as a title")
     if layout.indexed:
         note("the first column has no name and holds the numbers of the rows: it is left out")
     if importtable.is_unquoted(_lines(source.text()), layout):
@@ -249,7 +249,7 @@ def _json_document(text: IO[str]) -> Iterator[ImportEntry]:
             names = [name for name, _ in found] if isinstance(found, Members) else []
             if "key" not in map(str.lower, names):
                 has = ", ".join(f"`{excerpt(name)}`" for name in names[:5]) or excerpt(raw)
-                text_ = f"line {line} begins JSON that is no object with a `key`: it has {has}"
+                text_ = f"line {line} begins JSON that is not an object with a `key`: it has {has}"
                 raise Invalid(text_, 'make it an array of {"key": ..., "value": ...}')
             yield ImportEntry(line, raw)
 

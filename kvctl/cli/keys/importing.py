@@ -56,8 +56,15 @@ class Importing:
                 yield from self._finish_parts()
             if self._db not in (None, line.db):
                 if self._target is not None:
-                    text = f"it is of database {line.db}, and earlier lines are of {self._db}"
-                    yield entry, Invalid(f"{text}: --db takes the keys of one").about(line.key)
+                    text = (
+                        f"this line is for database {line.db}, and earlier lines are for {self._db}"
+                    )
+                    yield (
+                        entry,
+                        Invalid(f"{text}: --db needs a file with only one database").about(
+                            line.key
+                        ),
+                    )
                     continue
                 yield from self._flush()
                 self.next_line = entry.line
@@ -104,8 +111,8 @@ class Importing:
         for key, (entry, line) in chunk.items():
             error = errors.get(key)
             if error is None and line.beside:
-                left = f"{tally(line.beside, 'value')} beside it cannot be: a key has one mode"
-                error = Invalid(f"its register is written, but {left}").about(key)
+                left = f"not its {tally(line.beside, 'value')} of mode eventual: a key has one mode"
+                error = Invalid(f"its strong value was written, but {left}").about(key)
             self.imported += error is None
             yield entry, error
 

@@ -61,7 +61,9 @@ class PartedImport:
                 return self._error and self._error.about(key)
             error = write(self._first.db, {key: CopiedValue(self._spool, strong=True)}).get(key)
         if error is None and self._first.beside:
-            return Invalid("its register is written, but not the values beside it").about(key)
+            return Invalid(
+                "its strong value was written, but not its values of mode eventual"
+            ).about(key)
         return error
 
     def discard(self) -> None:

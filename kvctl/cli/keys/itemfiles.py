@@ -49,9 +49,9 @@ def parse_item(line: str) -> msgspec.Raw:
     except UnicodeError:
         raise Invalid(f"this line is not UTF-8 text: {excerpt(line)}") from None
     except (msgspec.DecodeError, RecursionError) as error:
-        raise Invalid(f'this line is no {{"Item": {{...}}}} ({error}): {excerpt(line)}') from None
+        raise Invalid(f'this line is not {{"Item": {{...}}}} ({error}): {excerpt(line)}') from None
     if not bytes(item).startswith(b"{"):
-        raise Invalid(f"`Item` is no object: {excerpt(line)}")
+        raise Invalid(f"`Item` is not an object: {excerpt(line)}")
     return item
 
 

@@ -175,7 +175,7 @@ class LargeValues:
         """Raise `Conflict` if a value kept changing while it was read."""
         if self._changed:
             names = ", ".join(f"'{show(key)}'" for key in self._changed)
-            text = f"{names} changed while it was read: the output is not of one moment"
+            text = f"{names} changed while it was read: the output is not a consistent snapshot"
             raise Conflict(text, "pause its writers, or use kvctl backup create")
 
     def close(self) -> None:

@@ -63,9 +63,7 @@ def _assess(ctl: Ctl, keys: RdbKeys) -> None:
     with progress_bar("read", keys.counts.total()) as tick:
         for db in _to_import(ctl, keys, data.leave_out):
             data.read(RdbSide(keys, db), tick)
-    unseen = (
-        "commands, features and eviction, which a file does not tell: a dry run on its URL does"
-    )
+    unseen = "commands, features and eviction, which only a dry run on the Redis URL can check"
     show_assessment(ctl, data, UP, unseen=[unseen])
 
 
@@ -75,12 +73,12 @@ def _to_import(ctl: Ctl, keys: RdbKeys, leave_out: Callable[[str], None]) -> dic
         leave_out(what)
     if ctl.shared.db is not None:
         if len(keys.counts) > 1:
-            text = f"the file has {len(keys.counts)} databases, and --db takes the keys of one"
+            text = f"the file has {len(keys.counts)} databases, and --db needs a file with only one"
             raise Invalid(f"{text} (nothing was written)", "leave --db out")
         return dict.fromkeys(keys.counts, ctl.shared.db)
     for db, count in keys.counts.items():
         if db >= DATABASES:
             leave_out(
-                f"database {db} with {tally(count, 'key')}: the last one here is {DATABASES - 1}"
+                f"database {db} with {tally(count, 'key')}: this cluster's highest database is {DATABASES - 1}"
             )
     return {db: db for db in range(DATABASES)}

@@ -53,7 +53,7 @@ def _to_import(
         leave_out(FUNCTIONS)
     for db in [theirs for theirs, ours in chosen.items() if ours >= DATABASES]:
         leave_out(
-            f"database {db} with {tally(counts.get(db, 0), 'key')}: the last one here is "
+            f"database {db} with {tally(counts.get(db, 0), 'key')}: this cluster's highest database is "
             f"{DATABASES - 1}. End the URL with /{db}, and name another with --db"
         )
         del chosen[db]

@@ -58,7 +58,7 @@ def salvage(
     if not target.parent.is_dir():
         raise Usage(f"there is no folder {show(str(target.parent))}")
     if is_in_data_directory(target):
-        raise Usage(f"{show(file)} is in a data directory: write the export to a sound disk")
+        raise Usage(f"{show(file)} is in a data directory: write the export to a healthy disk")
     keys = SalvagedKeys(Path(source), target.parent)
 
     def lines() -> Iterator[Object]:

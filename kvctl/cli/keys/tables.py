@@ -78,6 +78,6 @@ def copies_of_item(
     from kvctl.operate.tables import item_sides, locate
 
     if table is None:
-        raise Usage("this takes one key; a second one is a sort key, and goes with --table")
+        raise Usage("this command takes one key; a second one is a sort key, and needs --table")
     place = locate(ctl.client(), table, [key] if sort_key is None else [key, sort_key])
     return place.label, item_sides(ctl.client(), place)

@@ -154,14 +154,18 @@ def export_lines(ctl: Ctl, prefix: str, file: str | None, *, keep_permissions: b
     if file is None and ctl.form_given in ("table", "wide", "tsv", "csv", "name"):
         for other in sources[1:]:
             if any(scan_keys(other, start_of_keys, 1, thorough=True)):
-                ctl.note(f"database {other.db} is left out: a table shows one, as --db says")
+                ctl.note(
+                    f"database {other.db} is left out: a table shows only the database of --db"
+                )
         del sources[1:]
 
     def counted(tick: Callable[[int], None]) -> Iterator[Exported]:
         found = False
         for one in (one for source in sources for one in exported(source, start_of_keys)):
             if one.beside:
-                what = "a register with values of another mode beside it, which import cannot write"
+                what = (
+                    "a strong key that also has values of another mode, which import cannot write"
+                )
                 ctl.note(f"key '{show(one.item.key)}': {what}")
             tick(one.part <= 1)
             found = True
@@ -307,7 +311,7 @@ def import_lines(ctl: Ctl, source: IO[bytes], file: str, begin: int, *, dry_run:
         except KeyboardInterrupt:
             option = "" if ctl.shared.db is None else f" --db {ctl.shared.db}"
             again = suggest("kvctl import {} --from {}" + option, file, work.next_line)
-            ctl.note(f"stopped: {again} goes on")
+            ctl.note(f"stopped: to resume, run {again}")
             raise
     show_summary(ctl, work, failed, dry_run, round((time.monotonic() - started) * 1000))
     if failed:

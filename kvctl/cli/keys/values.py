@@ -194,7 +194,7 @@ def given_value(value: str | None, file: str | None) -> bytes:
         raw = key_bytes(value or "")
     if len(raw) > VALUE_BYTES_READ:
         raise Invalid(
-            f"the value is larger than {VALUE_BYTES_READ} bytes; a pair never has more than "
+            f"the value is larger than {VALUE_BYTES_READ} bytes; a key and its value have at most "
             f"{PAIR_BYTES_CEILING} ({PAIR_SETTING})"
         )
     return raw
@@ -243,7 +243,7 @@ def delete(
         return would(ctl, "delete", f"delete {tally(len(keys), 'key')}", ())
     if prefix is not None or not keys or len(keys) > 1:
         if context or if_match or via or explain:
-            raise Usage("--context, --if-match, --via and --explain are about one key")
+            raise Usage("--context, --if-match, --via and --explain need a single key")
         if prefix is not None:
             return delete_prefix(ctl, prefix, w, as_, yes=yes, dry_run=dry_run)
         refuse_nodes(keys or (), yes=yes)

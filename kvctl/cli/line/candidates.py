@@ -173,7 +173,7 @@ def stories(slot: Slot) -> list[Candidate]:
 
     return [
         *((name, module.TITLE) for name, module in STORIES.items()),
-        ("tour", "most of them"),
+        ("tour", "most demos, one after another"),
         ("film", "a short film of the console"),
     ]
 
@@ -193,7 +193,7 @@ def faults(slot: Slot) -> list[Candidate]:
         origin = slot.target.origin
         log = local.load(origin.removeprefix("cluster ")).faults()
         found = [(fault.id, f"{fault.kind} {fault.target}") for fault in log.faults]
-        return found + [(fault.target, "all that was done to it") for fault in log.faults]
+        return found + [(fault.target, "all faults of this node") for fault in log.faults]
     return []
 
 

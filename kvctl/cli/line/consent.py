@@ -18,6 +18,12 @@ if TYPE_CHECKING:
     from kvctl.output import Object
 
 
+class QuorumRisk(str):
+    """A risk which says that partitions would lose their quorum."""
+
+    __slots__ = ()
+
+
 def agreed(
     ctl: Ctl,
     name: str,
@@ -47,10 +53,13 @@ def would(
     from kvctl.output import Table, View, show
 
     extra: Object = {} if radius is None else {"blast": radius.json()}
+    extra["quorum_risks"] = [str(risk) for risk in risks if isinstance(risk, QuorumRisk)]
     lines = [] if radius is None else radius.lines()
     details = tuple(line for line in lines if not any(line in risk for risk in risks))
     outlook = f"no quorum is lost; {radius.outlook}" if radius and radius.outlook else "none"
     table = Table(
         ("WOULD", "RISK"), ((show(what), show("; ".join(risks) or outlook)),), below=details
     )
-    ctl.show(View(name, {"dry_run": True, "would": what, "risks": list(risks), **extra}, table))
+    ctl.show(
+        View(name, {"dry_run": True, "would": what, "risks": [*map(str, risks)], **extra}, table)
+    )

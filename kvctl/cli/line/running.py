@@ -268,8 +268,8 @@ class Ctl:
             return
         if not (sys.stdin.isatty() and sys.stderr.isatty()):
             raise Refused(
-                f"{what}. This needs --yes, because nobody can be asked here",
-                "add --yes, or look with --dry-run",
+                f"{what}. This needs --yes, because there is no terminal to confirm it",
+                "add --yes, or preview it with --dry-run",
             )
         print(f"{output.escape(what)}. Go on? [y/N] ", end="", file=sys.stderr, flush=True)
         if sys.stdin.readline().strip().lower() not in ("y", "yes"):

@@ -122,7 +122,7 @@ def share(text: str) -> float:
     """Read a share: `30%` or `0.3`. Raises `Usage`, but not for a share above 1."""
     match = re.fullmatch(r"(\d{1,9}(?:\.\d{1,9})?)(%?)", text)
     if match is None:
-        raise Usage(f"{text!r} is not a share: write 30% or 0.3")
+        raise Usage(f"{text!r} is not a percentage: write 30% or 0.3")
     return float(match[1]) / (100 if match[2] else 1)
 
 

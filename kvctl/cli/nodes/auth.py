@@ -37,19 +37,15 @@ Directory = Annotated[
     ),
 ]
 Databases = Annotated[
-    str | None, typer.Option("--databases", metavar="N,...", help="Its scope has these databases.")
+    str | None, typer.Option("--databases", metavar="N,...", help="Allow these databases.")
 ]
 Tables = Annotated[
     str | None,
-    typer.Option(
-        "--tables", metavar="PREFIX", help="Its scope has the DynamoDB tables with this prefix."
-    ),
+    typer.Option("--tables", metavar="PREFIX", help="Allow the DynamoDB tables with this prefix."),
 ]
 Channels = Annotated[
     str | None,
-    typer.Option(
-        "--channels", metavar="PREFIX", help="Its scope has the channels with this prefix."
-    ),
+    typer.Option("--channels", metavar="PREFIX", help="Allow the channels with this prefix."),
 ]
 SCOPES_NEED_UPGRADE = (
     "[WARN] this list has scopes. A node before 0.5.0 rejects all of it: it keeps its old list, "
@@ -268,7 +264,9 @@ def rekey(
     table = Table(("NAME", "KEY_FILE"), rows)
     ctl.show(View("auth.rekey", {"step": step, "identities": entries}, table, entries))
     if missing := ", ".join(name for name, here in written.items() if not here):
-        ctl.note(f"these have no key file here, and need a new key before the switch: {missing}")
+        ctl.note(
+            f"these identities have no key file here, and need a new key before the switch: {missing}"
+        )
     if cluster is None:
         ctl.note(f"next: {AFTER_REKEY[step]}")
     elif step == "switch":

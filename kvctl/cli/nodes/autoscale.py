@@ -220,7 +220,7 @@ def _more(turn: Turn, *, applied: bool) -> list[str]:
     elif turn.decision.do == Do.REPLACE and not applied:
         found.append(suggest("by hand: kvctl cluster replace {} NEW", turn.decision.node))
     if turn.retired:
-        found.append(f"{', '.join(turn.retired)} had left, and was ended")
+        found.append(f"{', '.join(turn.retired)} had left, and was stopped")
     if turn.problem:
         found.append(f"not done: {turn.problem}")
     return found

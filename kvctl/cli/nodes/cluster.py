@@ -90,7 +90,7 @@ def replace(
     _raise(member_problem(told, old))
     if old == new:
         raise Invalid(
-            f"{old} cannot take its own places",
+            f"{old} cannot replace itself",
             suggest("kvctl node add, then kvctl cluster replace {} NEW", old),
         )
     _raise(newcomer_problem(told, new))

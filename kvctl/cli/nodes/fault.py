@@ -14,7 +14,7 @@ from typing import Annotated
 import typer
 
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
-from kvctl.cli.line.consent import agreed
+from kvctl.cli.line.consent import QuorumRisk, agreed
 from kvctl.cli.line.words import seconds, some_seconds
 from kvctl.cli.nodes import nodefault
 from kvctl.cli.nodes.damage import bitrot
@@ -184,7 +184,8 @@ def restart(
 
     cluster = own_cluster(ctl, name)
     cluster.node(target)
-    risks = [f"{risk} for a moment" for risk in quorum_risks(loss_of(cluster, [target]), [target])]
+    radius = loss_of(cluster, [target])
+    risks = [QuorumRisk(f"{risk} for a moment") for risk in quorum_risks(radius, [target])]
     if agreed(ctl, "fault.restart", f"restart {target}", risks, yes=yes, dry_run=dry_run):
         process = procfaults.restart(cluster, target)
         cluster.wait_serves(target, process)
@@ -211,7 +212,5 @@ def ls(ctl: Ctl, name: ClusterName = None) -> None:
     else:
         found += of_nodes(told)
         if told.failed:
-            ctl.note(
-                f"{', '.join(told.failed)} did not answer: which faults they have is not known"
-            )
+            ctl.note(f"{', '.join(told.failed)} did not answer: their faults are unknown")
     ctl.show(faults_view("fault.ls", found, time.time_ns() // 1_000_000))

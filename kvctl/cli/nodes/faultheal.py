@@ -109,10 +109,14 @@ def _heal_inside(
                 f"{wanted} has no fault", suggest("kvctl node start {}, if it is down", wanted)
             )
         if deaf:
-            raise worst(deaf, f"{wanted} was not found, but may still be", "kvctl fault ls")
+            raise worst(
+                deaf,
+                f"{wanted} was not found, but may be active on a node that did not answer",
+                "kvctl fault ls",
+            )
         raise NoSuchObject(f"there is no fault and no node {wanted}", "kvctl fault ls")
     for node in deaf:
-        ctl.note(f"{node} did not answer: a fault inside it ends by itself")
+        ctl.note(f"{node} did not answer: its faults end when they expire")
     return healed
 
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from kvctl.cli.line.command import Ctl
+from kvctl.cli.line.consent import QuorumRisk
 from kvctl.client.errors import KvError, Refused
 from kvctl.target import Target
 
@@ -131,7 +132,7 @@ def distinct(cluster: Cluster, nodes: Iterable[str]) -> list[str]:
 def quorum_risks(radius: Blast | None, targets: Sequence[str]) -> list[str]:
     """What is lost without these nodes, as a sentence. Empty if every partition keeps its quorum."""
     risk = "" if radius is None else radius.risk
-    return [f"without {' and '.join(targets)}, {risk}"] * bool(risk)
+    return [QuorumRisk(f"without {' and '.join(targets)}, {risk}")] if risk else []
 
 
 def loss_of(cluster: Cluster, targets: Sequence[str]) -> Blast | None:

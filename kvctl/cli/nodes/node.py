@@ -138,7 +138,7 @@ def config(ctl: Ctl, node: NodeArg) -> None:
     if report is None:
         raise Unavailable(f"{node} does not answer", suggest("kvctl node logs {}", node))
     if not report.settings:
-        raise Unavailable(f"{node} is of a release that does not tell its settings", "upgrade it")
+        raise Unavailable(f"{node} runs a release that does not report its settings", "upgrade it")
     ctl.show(config_view(report))
 
 
@@ -222,7 +222,7 @@ def _stop(ctl: Ctl, cluster: Cluster, node: str) -> None:
         left = node in cluster.former()
     clean = procfaults.stop(cluster, node)
     if not clean:
-        ctl.note(f"{node} did not end by itself and was killed")
+        ctl.note(f"{node} did not stop in time and was killed")
     if left:
         cluster.forget(node)
         ctl.note(f"{node} has left the cluster: kvctl up will not start it again")

@@ -18,7 +18,7 @@ from kvctl.output import suggest
 
 def register(app: typer.Typer) -> None:
     """Add this command to the group `node`."""
-    effect = Changes(result="a new node runs, and waits outside until it joins")
+    effect = Changes(result="a new node is running, and has not joined yet")
     command(app, effect)(add)
 
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command
-from kvctl.cli.line.consent import agreed
+from kvctl.cli.line.consent import QuorumRisk, agreed
 from kvctl.cli.line.words import Usage, seconds, share, signed_seconds
 from kvctl.cli.nodes.localcluster import ClusterName, NodeArg
 from kvctl.effects import Destroys
@@ -36,7 +36,9 @@ LinkArg = Annotated[
 ]
 ShareArg = Annotated[
     str,
-    typer.Argument(metavar="SHARE", show_default=False, help="The share of batches: 30% or 0.3."),
+    typer.Argument(
+        metavar="SHARE", show_default=False, help="The share of message batches: 30% or 0.3."
+    ),
 ]
 TimeArg = Annotated[str, typer.Argument(metavar="TIME", show_default=False)]
 NodesArg = Annotated[str, typer.Argument(metavar="NODE,...", show_default=False)]
@@ -44,7 +46,7 @@ NodesArg = Annotated[str, typer.Argument(metavar="NODE,...", show_default=False)
 
 def _no_jitter(jitter: str | None) -> None:
     if jitter is not None:
-        raise Usage("--jitter is for `fault delay` only: it varies a time")
+        raise Usage("--jitter is for `fault delay` only: it varies the delay")
 
 
 NoJitter = Annotated[str | None, typer.Option("--jitter", hidden=True, callback=_no_jitter)]
@@ -103,7 +105,7 @@ def add(app: typer.Typer) -> None:
     command(app, Destroys(question="Make each commit of {0} take {1} longer."))(slow_disk)
     for kind, (about, question) in DISKS.items():
         command(app, Destroys(question=question), kind)(_of_disk(kind, about))
-    command(app, Destroys(question="Set the clock of {0} off by {1}."), **SIGNED)(skew)
+    command(app, Destroys(question="Shift the clock of {0} by {1}."), **SIGNED)(skew)
     effect = Destroys(question="Make the copies of {0} stale by {1} for DynamoDB clients.")
     command(app, effect)(lag)
     effect = Destroys(question="Let {0} admit only {1} items of DynamoDB clients a second.")
@@ -169,7 +171,7 @@ class Order:
         what = " ".join(
             word for word in (kind, target_of(fault), value_of(fault), f"for {for_}") if word
         )
-        risks = [radius.risk] * bool(radius.risk)
+        risks = [QuorumRisk(radius.risk)] if radius.risk else []
         schema = f"fault.{fault.kind}"
         if not agreed(ctl, schema, what, risks, yes=yes, dry_run=dry_run, radius=radius):
             return

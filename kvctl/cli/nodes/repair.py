@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from kvnode.protocol.requests import ClusterReport
 
 app = group("Compare replicas by Merkle trees, and repair their differences.")
-POLL_S, WATCH_S = 0.1, 1.0
+POLL_S = 0.1
 
 Show = Callable[["Run", "ClusterReport"], None]
 """A function that shows a run, and the report in which it was seen last."""
@@ -103,7 +103,7 @@ def run(
             if going.lost
             else ""
         )
-        text = f"{totals['failed']} exchanges failed, {totals['skipped']} were not begun{gone}"
+        text = f"{totals['failed']} exchanges failed, {totals['skipped']} were not started{gone}"
         raise KvError(text, "kvctl check, then kvctl repair run")
 
 
@@ -196,7 +196,7 @@ def waive(ctl: Ctl, yes: Yes = False, dry_run: DryRun = False) -> None:
     )
     if not lost:
         what = (
-            "give up nothing: every node that answers counts and casts ballots in all its "
+            "give up nothing: every node that answers already counts for quorums in all its "
             "partitions"
         )
     risks = ["writes that only those disks acknowledged are gone for good"] * bool(lost)

@@ -176,7 +176,7 @@ def wait(
             told = problem
             ctl.note(f"waiting: {problem}")
         if time.monotonic() > deadline:
-            why = problem or f"it held once, and must still hold {SETTLE_S:.0f} s later"
+            why = problem or f"the condition was met, but must still hold {SETTLE_S:.0f} s later"
             raise TimedOut(f"not {condition} within {seconds(timeout):g} s: {why}", "kvctl status")
         pause = min(max(POLL_S, (time.monotonic() - begun) / 10), POLL_S_MAX)
         time.sleep(pause if problem else SETTLE_S)

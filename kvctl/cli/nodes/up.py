@@ -97,7 +97,7 @@ def up(
         str | None,
         typer.Option(
             metavar="NAME",
-            help="redis: three nodes, pairs of 1MB, flushes, and cluster_enabled:0. Or none.",
+            help="redis: three nodes, values up to 1MB, FLUSHDB, and cluster_enabled:0. Or none.",
         ),
     ] = None,
     max_pair: Annotated[
@@ -221,7 +221,7 @@ def up(
                 text = f"cluster {name} runs with {differs}"
                 raise LaunchFailed(text, f"{stop}, then this command again: the data stays")
             raise LaunchFailed(
-                f"cluster {name} exists with {differs}, and keeps that",
+                f"cluster {name} exists with {differs}, which cannot be changed",
                 f"{again} starts it as it is; kvctl up --name OTHER makes another one",
             )
     else:
@@ -329,7 +329,7 @@ def with_doors(
     usual = {"redis": REDIS_PORTS, "memcached": MEMCACHED_PORTS}
     if ports["memcached"] and spec.secure and not spec.tls_cert:
         raise Usage(
-            "in a secured cluster, memcached clients are known by TLS: add --tls-cert and --tls-key"
+            "in a secured cluster, memcached clients authenticate by TLS: add --tls-cert and --tls-key"
         )
     above = (usual if fronts else {}) | spec.door_offsets
     kept = spec.dynamodb_chosen and bool(spec.dynamodb_above or not fronts)
@@ -350,7 +350,7 @@ def with_doors(
     used = [int(address.rpartition(":")[2]) for address in spec.listens(*spec.nodes)]
     nodes = f"{len(spec.nodes)} nodes from port {spec.base_port} on"
     if max(used) > 65535:
-        raise Usage(f"{nodes} need port {max(used)}: the last one is 65535")
+        raise Usage(f"{nodes} need port {max(used)}: the highest port is 65535")
     twice = [port for port in used if used.count(port) > 1]
     if twice or spec.base_port in ports.values():
         raise Usage(f"{nodes} would use port {min(twice, default=spec.base_port)} twice")
@@ -437,7 +437,7 @@ def _check_placement(cluster: Cluster, placement: str | None) -> None:
     """Refuse another placement than the founders had: only a plan can change it."""
     if placement not in (None, cluster.spec.placement or "spread"):
         raise LaunchFailed(
-            f"cluster {cluster.name} exists, and was not founded with --placement {placement}",
+            f"cluster {cluster.name} exists, and was not created with --placement {placement}",
             "start it without that flag; kvctl cluster regroup --keep or --no-keep changes the placement",
         )
 
@@ -547,8 +547,8 @@ def advise(ctl: Ctl, cluster: Cluster) -> None:
         ctl.note(f"{name} is down: " + suggest("kvctl node start {}", name))
     if cluster.spec.n > len(cluster.spec.nodes):
         ctl.note(
-            f"n={cluster.spec.n} with {len(cluster.spec.nodes)} nodes: a key has only so many "
-            f"copies"
+            f"n={cluster.spec.n} with {len(cluster.spec.nodes)} nodes: a key has only as many copies "
+            "as there are nodes"
         )
     door = cluster.spec.doors(cluster.spec.nodes[0]).get("redis")
     if door and cluster.running():

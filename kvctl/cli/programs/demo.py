@@ -75,7 +75,7 @@ def demo(
             raise Usage("the film has no steps: space pauses it", "kvctl demo film")
         raise typer.Exit(film.run() if HOME in os.environ else _show_film())
     if name != "tour" and name not in STORIES:
-        raise Usage(f"there is no story {name!r}: one of {', '.join(STORIES)}, tour or film")
+        raise Usage(f"there is no demo {name!r}: choose one of {', '.join(STORIES)}, tour or film")
     if step and (dashboard or not sys.stdin.isatty()):
         raise Usage("--step waits for the enter key, so it needs a terminal of its own")
     if dashboard:

@@ -102,7 +102,7 @@ def show_labs(ctl: Ctl, names: Sequence[str]) -> None:
     hint = (
         suggest("Begin with: kvctl learn {}", COURSE[0])
         if len(names) > 1
-        else "The file has no mistake."
+        else "The lab file is valid."
     )
     table = Table(("NAME", "MINUTES", "LAB"), rows, frozenset({"MINUTES"}), below=(hint,))
     ctl.show(View("learn", {"labs": lines}, table, lines))

@@ -139,13 +139,15 @@ class ClusterState:
         from kvctl.facts.quorums import of_cluster
         from kvctl.operate.look import look
 
+        where = None
         try:
             where = self._ctl.target
             self._name = where.name or "cluster"
             with where.client(LOOK_S / 4) as client:
                 told = look(client)
-        except KvError as error:
-            self._text, self._good = ("stopped" if "stopped" in error.message else "silent"), False
+        except KvError:
+            self._text = "stopped" if where is not None and where.is_stopped() else "silent"
+            self._good = False
             return
         up, count = sum(report is not None for report in told.reports), len(told.reports)
         quorums = of_cluster(told)

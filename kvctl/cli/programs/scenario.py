@@ -93,7 +93,7 @@ def run(
     if on == "sim":
         verdict = run_in_sim(file, seed)
     elif name is None:
-        ctl.note(f"{outline(file, seed)[0]}; then all is mended and judged")
+        ctl.note(f"{outline(file, seed)[0]}; then the faults are healed and the results checked")
         verdict = run_on_cluster(file, seed)
     else:
         verdict = _run_on(ctl, file, seed, name, yes=yes)

@@ -57,7 +57,7 @@ def serve(
     words += ["--db", str(ctl.shared.db or 0)]
     if lab is not None:
         words = lab_command(ctl, lab, allow_writes=allow_writes)
-    rights = "may change things" if allow_writes else "read-only"
+    rights = "changes allowed" if allow_writes else "read-only"
     address = f"http://127.0.0.1:{port}/ ({rights}); Ctrl-C ends"
 
     def pin() -> None:

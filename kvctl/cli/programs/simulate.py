@@ -217,7 +217,7 @@ def _in_all(verdicts: list[Verdict]) -> str:
     return (
         f"{passed} of {len(verdicts)} seeds pass: {sums['ops']} commands, "
         f"{sums['indeterminate']} with an unknown outcome; "
-        f"{sums['histories']} histories judged, {sums['not_judged']} not judged"
+        f"{sums['histories']} histories checked, {sums['not_judged']} not checked"
     )
 
 
@@ -283,6 +283,6 @@ def _word(name: str, text: str, words: tuple[str, ...]) -> str:
 def _list(name: str, text: str | None) -> str | None:
     if text is not None and not re.fullmatch(r"(\d{1,9}(-\d{1,9})?(,\d{1,9}(-\d{1,9})?)*)?", text):
         raise Usage(
-            f"--{name} {text!r} is no list of numbers: write 3,7-9; or nothing in quotes for none"
+            f"--{name} {text!r} is not a list of numbers: write 3,7-9; or nothing in quotes for none"
         )
     return text

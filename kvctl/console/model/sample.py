@@ -77,7 +77,7 @@ def nonsense(answer: ClusterReport) -> str:
     if len({member.id for member in ring.members}) != members:
         return f"{answer.asked} reported a ring that lists a member twice"
     if any(not owners or not all(0 <= o < members for o in owners) for owners in ring.owners):
-        return f"{answer.asked} reported a ring with owners that are no members"
+        return f"{answer.asked} reported a ring with owners that are not members"
     if len(answer.reports) != members:
         return f"{answer.asked} sent {len(answer.reports)} reports for {members} members"
     for member, report in zip(ring.members, answer.reports, strict=True):

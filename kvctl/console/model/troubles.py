@@ -50,7 +50,7 @@ WORDING = {
     "disk": ("disk space is low", "when you free disk space"),
     "balance": ("partitions are unbalanced", "when you commit a plan"),
     "messages": ("invalid messages arrive", "when their sender stops"),
-    "addresses": ("an address leads elsewhere", "when you correct it"),
+    "addresses": ("an address conflict", "when you correct it"),
     "versions": ("versions differ", "when the upgrade is done"),
     "settings": ("settings differ", "when you make them equal"),
     "keys": ("credentials need attention", "when you renew the files"),
@@ -307,7 +307,7 @@ def _silence(row: NodeRow, now_ms: int) -> str:
     if row.fresh:
         deaf = row.observers - row.seen_by
         return f"{deaf} of {row.observers} other nodes do not reach it, but the console does"
-    silent = "it has not answered since the console began to look"
+    silent = "it has not answered since the console was opened"
     if row.heard_ms is not None:
         silent = f"silent for {span(now_ms - row.heard_ms)}"
     process = row.process.state if row.process is not None else ""
@@ -374,4 +374,4 @@ def _delivery(owner: str, stored: list[Held], count: int) -> str:
         return f"in {span(ceil(count / rate) * 1000)}, at {rate:,.0f}/s"
     if any(held.hints.reachable for held in stored):
         return "delivery starts soon"
-    return f"when {owner} can be reached" if owner else "when in reach"
+    return f"when {owner} can be reached" if owner else "when reachable"

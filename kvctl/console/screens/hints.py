@@ -43,7 +43,7 @@ class Share(NamedTuple):
     share: float
 
 
-OWNER_STATES = {True: ("reachable", "good"), False: ("out of reach", "bad")}
+OWNER_STATES = {True: ("reachable", "good"), False: ("unreachable", "bad")}
 FIELDS = TableFields[Share](
     TableField("HOLDER", lambda s: s.held.holder, show, most=20),
     TableField("FOR", lambda s: s.held.hints.owner, show, most=20),

@@ -320,7 +320,7 @@ def moving_lines(view: ClusterView, now_ms: int) -> list[Line]:
         return [((f"The last change ended {ago} ago{took}.", "good"),)]
     share: Line = ((share_text(last.ring, tuple(transfers(last.ring))), "bright"),)
     if len(view.sample.reports) != len(view.ring.members):
-        return [share, (("no node answers: how far it is, is not known", "warn"),)]
+        return [share, (("no node answers: the progress is unknown", "warn"),)]
     way = progress(cluster_report(view.ring, view.sample))
     left = "" if way.bytes_left is None else f", {size(way.bytes_left)} left"
     time = "" if way.left_ms is None else f", about {span(way.left_ms + 999)} to go"

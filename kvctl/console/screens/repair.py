@@ -140,7 +140,7 @@ ACTS = (
         keys="P",
         action="order('pause')",
         label="Pause",
-        about="let no node start another exchange; the same key lets them go on",
+        about="pause background repair on all nodes, or resume it",
         show=True,
     ),
 )

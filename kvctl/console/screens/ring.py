@@ -49,7 +49,7 @@ from kvnode.protocol.requests import Plan
 from kvnode.protocol.ring import SLOTS, Ring, partition_of
 
 MARKS = "ABC3 owners A, B and C; 3 are live   · one failure away   ! no quorum"
-BLOCK_MARKS = "a block for each owner   · it is out of reach   ××× no quorum"
+BLOCK_MARKS = "a block for each owner   · it is unreachable   ××× no quorum"
 FRAME = 2
 """Lines of a frame, and its width."""
 PADDING = 2

@@ -80,5 +80,5 @@ def legend(view: ClusterView, width: int, *, colour: bool) -> Line:
             break
         used += len(text) + 1
         spans.append(("▇", tones[row.id]) if colour else letter(view.rows.index(row)))
-        spans.append((text, "bad" if "down" in away else "warn" if away else "plain"))
+        spans.append((text, "bad" if row.shown_state == "down" else "warn" if away else "plain"))
     return tuple(spans)

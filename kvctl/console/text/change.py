@@ -74,7 +74,7 @@ def change_lines(ring: Ring, style: RingStyle, done: float | None = None) -> lis
 def cell_text(ring: Ring, style: RingStyle) -> str:
     """Say what a lane and a cell stand for."""
     each = ring.q // _measures(ring, style)[1]
-    return f"a lane is a copy, a cell {counted(each, 'partition')}"
+    return f"a row is a copy, a cell {counted(each, 'partition')}"
 
 
 def _measures(ring: Ring, style: RingStyle) -> tuple[int, int]:

@@ -55,7 +55,7 @@ def handoff_lines(view: ClusterView, width: int, height: int, advice: Line) -> l
         return [(("unknown: no node answers", "dim"),)]
     handoffs = sorted(view.handoffs, key=lambda handoff: natural_key(handoff.owner))
     if not handoffs:
-        return [(("None wait. ", "dim"), *advice)]
+        return [(("No hints. ", "dim"), *advice)]
     active = [handoff for handoff in handoffs if handoff.ended_ms is None]
     shown = handoffs if len(handoffs) <= height else active or handoffs
     if len(shown) <= height:
@@ -82,7 +82,7 @@ def _progress(name: str, handoffs: Sequence[Handoff], width: int) -> Line:
     if unknown:
         left.append((f" {count(unknown)} unknown", "dim"))
     if left and not delivered and not any(handoff.reachable for handoff in handoffs):
-        reason = " until in reach" if not unknown else ""
+        reason = " (unreachable)" if not unknown else ""
         return first_fitting([(*head, *left, (reason, "dim")), (*head, *left)], width)
     done = (f" {count(delivered)} of {count(total)} delivered", "good")
     room = width - line_width(head)

@@ -237,7 +237,7 @@ def legend_lines(scene: RingScene) -> list[Line]:
             ("▓▓", f"{colour}/45", "it is another owner"),
         ]
     if len(scene.live) < len(scene.rows) or view.quorums.split:
-        marks.append(("░░", "faint", "that node is out of reach"))
+        marks.append(("░░", "faint", "that node is unreachable"))
     if view.quorums.lost or view.quorums.split:
         marks.insert(0, ("██", "red", "thick: no quorum here"))
     if scene.takers:

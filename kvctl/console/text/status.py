@@ -121,7 +121,7 @@ def _console(state: State, view: ClusterView, now_ms: int) -> list[Part]:
         text = f"REPLAY {at.index + 1}/{at.count} x{at.speed:g}{word}  "
         return [*parts, Part(1, (text, "accent")), Part(0, clock(view.at_ms, zone=True) + " ")]
     if state.held:
-        parts.append(Part(0, ("FROZEN: space goes on  ", "bad")))
+        parts.append(Part(0, ("FROZEN: space resumes  ", "bad")))
     old_ms = now_ms - view.seen_ms
     text = f"{age(old_ms)} old " if view.seen_ms else "no data "
     return [

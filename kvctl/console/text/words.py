@@ -15,7 +15,7 @@ COMMON = {
     "SIDE": "while the network is split, the group of nodes that reach each other.",
     "ST": "UN up, SN suspect (silent for too long), DN down, ?N up for others but silent here. "
     "UJ joins, UL leaves.",
-    "HINTS": "writes that a node keeps for owners that are out of reach.",
+    "HINTS": "writes that a node keeps for owners that are unreachable.",
     "FOR IT": "writes that other nodes keep for this one.",
     "P99": "99 of 100 requests were faster. It covers the last second.",
     "ERR/S": "requests that failed, per second: mostly reads that reach too few copies.",
@@ -26,11 +26,11 @@ COMMON = {
     "CPU": "how much of one core the process uses. Known for nodes on this machine.",
     "OWNS": "the share of all partitions of which it has a copy.",
     "CLIENTS": "connections of Redis and memcached clients.",
-    "COMMANDS/S": "what these clients ask, per second.",
+    "COMMANDS/S": "the commands of these clients, per second.",
     "FAULT": "what was broken on purpose. Screen 6 has the details.",
     "PART": "the number of the partition.",
     "arc": "a few partitions, in the colour of the first owner of one of them. It is dark while "
-    "that node is out of reach, and thick and red without a quorum.",
+    "that node is unreachable, and thick and red without a quorum.",
     "exchange": "two owners compare a partition and send each other what is missing.",
 }
 NODE = ("ST", "SIDE", "HINTS", "P99", "SEEN", "KEYS", "DATA", "FAULT")
@@ -50,7 +50,7 @@ WORDS: Mapping[str, Mapping[str, str]] = {
     },
     "ring": _of("quorum", "arc")
     | {
-        "fallback": "a node that keeps a write as a hint while an owner is out of reach.",
+        "fallback": "a node that keeps a write as a hint while an owner is unreachable.",
         "to come": "hints that other nodes keep for this one.",
     },
     "nodes": _of(*NODE, "FOR IT", "ERR/S", "PHI", "CPU", "OWNS", "CLIENTS", "COMMANDS/S"),
@@ -71,12 +71,12 @@ WORDS: Mapping[str, Mapping[str, str]] = {
         "OLDEST CHECK": "the longest time since any of its partitions was compared.",
         "MISSED": "partitions in which a node is known to have missed a write.",
         "FAILED": "exchanges that ended early. They are tried again.",
-        "RECOVERING": "partitions that do not count for quorum reads until they are whole again.",
+        "RECOVERING": "partitions that do not count for quorum reads until they are refilled.",
         "STEP": "how far an exchange is: root, branches, leaves, keys, records.",
         "LEAVES": "how many leaves of the Merkle tree it covers.",
     },
     "faults": {
-        "STATE": "active, or what hinders the end of a fault.",
+        "STATE": "active, or why the fault could not be healed.",
         "ON": "the nodes that take part in the fault.",
     },
     "events": {
@@ -102,7 +102,7 @@ WORDS: Mapping[str, Mapping[str, str]] = {
         "MOVES": "how many more it has then, or fewer.",
         "TO TAKE": "partitions that are still on their way to it.",
         "RACK": "nodes that may fail together. It is set when a node starts.",
-        "lane": "one copy of each partition. A bright cell moves; the dim ones stay where they are.",
+        "row": "one copy of each partition. A bright cell moves; the dim ones stay where they are.",
     },
     "play": {
         "N, R, W": "the key has N owners. A read waits for R nodes, and a write for W.",

@@ -58,7 +58,7 @@ class Asked(Struct, frozen=True):
             return "leave at least one without a mark"
         if value or self.optional:
             return ""
-        return "mark at least one with the space bar" if self.many else "this is needed"
+        return "mark at least one with the space bar" if self.many else "this field is required"
 
 
 class Kind(Struct, frozen=True):
@@ -142,7 +142,7 @@ class OrderForm(Dialog["Action | None"]):
     def on_mount(self) -> None:
         """Put the focus on the kinds."""
         self.query_one("#dialog").border_title = Content(clean(self._title))
-        self.query_one("#dialog").border_subtitle = "arrows choose, tab goes on"
+        self.query_one("#dialog").border_subtitle = "arrows choose, tab moves on"
         self.set_focus(self.query_one(f"#{KIND}"))
         self._read()
 

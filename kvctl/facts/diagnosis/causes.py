@@ -159,7 +159,7 @@ def most_important_first(present: Sequence[Finding], noted: Sequence[Finding]) -
 def unseen(history: ClusterHistory, since_ms: int, until_ms: int) -> Iterator[str]:
     """What the history does not show."""
     for node, why in sorted(history.missing.items()):
-        yield f"{show(node)} {show(why)}, so its disk, process and clients were not judged"
+        yield f"{show(node)} {show(why)}, so its disk, process and clients were not checked"
     if history.restricted:
         yield "the cost, errors and deletes of each client need the role admin"
     for node, kept in sorted(history.nodes.items()):

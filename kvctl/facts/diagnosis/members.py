@@ -96,7 +96,7 @@ def members_down(timeline: Timeline) -> Iterator[Incident]:
             last_exit = _exit_before(timeline, peer, episode)
             if last_exit in (KILLED, FAILED):
                 continue
-            state = "down after a clean stop" if last_exit == CLEAN else "down or out of reach"
+            state = "down after a clean stop" if last_exit == CLEAN else "down or unreachable"
             silent_ms = 1_000 * episode.held_s(partial(_silence_ms, peer))
             text = f"{listed(episode.nodes)} did not hear it for {span(silent_ms)}"
             is_routine = last_exit == FIRST or silent_ms < DOWN_MS

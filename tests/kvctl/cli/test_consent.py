@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from kvctl.cli.line.consent import agreed
+from kvctl.cli.line.consent import QuorumRisk, agreed
 from kvctl.cli.line.running import Ctl, Shared
 from kvctl.client.errors import Refused
 from kvctl.facts.blast import loss
@@ -42,6 +42,15 @@ def test_a_dry_run_tells_the_risk_and_never_goes_on(capsys: pytest.CaptureFixtur
 
     told = json.loads(capsys.readouterr().out)
     assert (told["dry_run"], told["would"], told["risks"]) == (True, "kill n2", [LOSS])
+
+
+def test_a_dry_run_says_which_risks_are_lost_quorums(capsys: pytest.CaptureFixture[str]) -> None:
+    """A name that happens to contain the word does not count."""
+    risks = [QuorumRisk(LOSS), "/quorum-lab/n2 is deleted"]
+    agreed(ctl(), "fault.wipe", "wipe n2", risks, yes=False, dry_run=True)
+
+    result = json.loads(capsys.readouterr().out)
+    assert (result["risks"], result["quorum_risks"]) == (risks, [LOSS])
 
 
 def test_a_dry_run_says_each_thing_once(capsys: pytest.CaptureFixture[str]) -> None:

@@ -242,7 +242,7 @@ def test_get_is_of_one_moment_or_exits_with_7(redis, monkeypatch, writes):
     if writes == 1:
         assert list(json.loads(run("get k"))) == [at.decode() for at, _ in redis.xrange("k")]
     else:
-        with pytest.raises(Conflict, match="not of one moment"):
+        with pytest.raises(Conflict, match="not a consistent snapshot"):
             run("get k")
 
 

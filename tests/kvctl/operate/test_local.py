@@ -113,6 +113,7 @@ def test_faults_from_kill_to_wipe(kvctl: Kvctl) -> None:
 
     assert kvctl("node", "stop", "n2", "--yes").code == 0, "n1 may cast no votes yet"
     assert faults(kvctl) == [], "stopping a node is no fault"
+    assert kvctl("status", "-o", "json").json["nodes"][1]["ended"] == "an operator stopped it"
     assert kvctl("node", "ls", "-o", "json").json["nodes"][1]["state"] == "down"
     assert kvctl("up").code == 0
     assert kvctl("node", "ls", "-o", "json").json["nodes"][1]["state"] == "down", (

@@ -251,7 +251,7 @@ def test_a_command_is_told_how_many_nodes_there_should_be(tmp_path: Path) -> Non
 def test_a_command_that_fails_is_told_with_what_it_said(tmp_path: Path) -> None:
     """Its exit code and its last words."""
     launcher = CommandLauncher(script(tmp_path / "no.py", "import sys; sys.exit('no quota')"))
-    with pytest.raises(LaunchFailed, match=r"ended with 1: no quota"):
+    with pytest.raises(LaunchFailed, match=r"exited with code 1: no quota"):
         launcher.grow(Small().status(), "")
     with pytest.raises(LaunchFailed):
         CommandLauncher([os.devnull]).grow(Small().status(), "")

@@ -36,9 +36,12 @@ def test_a_node_that_is_only_slow_to_answer_is_not_taken_for_down() -> None:
 @pytest.mark.parametrize(
     ("state", "why"),
     [
-        ({"recovering": 1, "unsure": "it has just started"}, "no quorum yet (it has just started)"),
-        ({"voteless": 1}, "casts no votes yet"),
-        ({"holes": 2}, "casts no votes for 2 keys"),
+        (
+            {"recovering": 1, "unsure": "it has just started"},
+            "does not count for quorums yet (it has just started)",
+        ),
+        ({"voteless": 1}, "cannot vote in mode strong yet"),
+        ({"holes": 2}, "cannot vote on 2 damaged strong keys"),
         ({"writable": False, "problem": "disk full"}, "takes no writes (disk full)"),
         ({"problem": "its clock is wrong"}, "its clock is wrong"),
     ],

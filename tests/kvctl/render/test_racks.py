@@ -56,7 +56,9 @@ def test_a_cluster_that_was_placed_by_balance_is_told_and_mended_by_a_plan_of_no
     assert "Racks: losing rack a costs" in "\n".join(status_view(status(old), {}).table.above)
     mended = settled(plan_of(old, []).ring)
     assert not any(loss.without_quorum for loss in rack_losses(mended))
-    assert rule(mended) == Finding("racks", "OK", "any one of the racks a, b, c can be lost")
+    assert rule(mended) == Finding(
+        "racks", "OK", "quorums survive the loss of any one of the racks a, b, c"
+    )
 
 
 def test_check_says_what_is_missing_where_no_plan_helps() -> None:

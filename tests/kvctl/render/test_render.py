@@ -338,7 +338,7 @@ def test_status_tells_who_uses_the_front_doors() -> None:
         DoorView("memcached", "x:9", 0, 0, 0),
     )
     view = render_cluster.status_view(cluster(report(N1, doors=doors), report(N2), report(N3)), {})
-    assert "front doors: 2 clients of redis, 40 commands/s" in view.table.below
+    assert "connected: 2 clients of redis, 40 commands/s" in view.table.below
     assert view.table.rows[0][-3:-1] == ("2", "40")
     assert view.data["nodes"][0]["doors"][0]["connections"] == 2  # type: ignore[index,call-overload]
     quiet = render_cluster.status_view(cluster(), {})
@@ -390,7 +390,7 @@ def test_status_json_is_the_contract_s() -> None:
 def test_an_empty_list_says_so() -> None:
     """A head without a row looks like a failure."""
     for view, text in (
-        (faults_view("fault.ls", [], WALL), "no faults are in force"),
+        (faults_view("fault.ls", [], WALL), "no faults are active"),
         (events_view([]), "no events"),
         (View("scan", {}, render.scan_table(())), "no keys"),
     ):

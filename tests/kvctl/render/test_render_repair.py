@@ -230,9 +230,7 @@ def test_converged_means_equal_roots_on_owners_that_are_up_and_at_rest() -> None
     )
     assert "hints" in converged(cluster(*well[:2], report(N3, roots=roots(), hints=(hints(N1),))))
     assert "epoch" in converged(cluster(*well[:2], report(N3, roots=roots(), epoch=2)))
-    assert "n3 casts no votes" in converged(
-        cluster(*well[:2], report(N3, roots=roots(), voteless=9))
-    )
+    assert "n3 cannot vote" in converged(cluster(*well[:2], report(N3, roots=roots(), voteless=9)))
 
 
 def test_comparing_roots_is_no_difference() -> None:
