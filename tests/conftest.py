@@ -191,8 +191,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     config.hook.pytest_deselected(items=long)
 
 
-def pytest_runtest_setup() -> None:
-    """Collect the garbage of earlier tests, about as often as Python would."""
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Skip a test of words where those are replaced. Collect garbage about as often as Python would."""
+    if os.environ.get("KV_REWORD") and item.get_closest_marker("wording"):
+        pytest.skip("the sentences are reworded")
     _, young, middle = gc.get_count()
     if young >= 10:
         gc.collect(2 if middle >= 10 else 1)

@@ -30,9 +30,9 @@ from kvctl.facts.damage import key_name
 from kvctl.output import tally
 from kvnode import __version__, config
 from kvnode.core.values.consensus import Register, encode_register
-from kvnode.core.values.damage import loss_text
 from kvnode.core.values.hashtree import LEAVES, leaf_of
 from kvnode.core.values.leafsets import LeafHashes, each_leaf, has_leaf, leaf_set
+from kvnode.protocol import causes
 from kvnode.protocol.annotations import Annotate, Annotation
 from kvnode.protocol.backup.restores import BackupEntry
 from kvnode.protocol.backup.snapshots import (
@@ -192,7 +192,7 @@ class ClusterSnapshot:
         partition, missing = next(iter(self._gaps().items()))
         first, *others = self.ring.owner_ids(partition)
         if not others and first in missing and first in self._opened:
-            return loss_text(first, partition)
+            return causes.ONLY_COPY_LOST(node=first, partition=partition).sentence
         return f"some keys have no majority of their owners. {reasons(missing)}"
 
     def _failure(self) -> Unavailable:

@@ -22,7 +22,6 @@ from kvctl.client.blocking import Client
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item, Sibling
 from kvctl.operate.copying import (
-    KEY_EXISTS,
     CopiedValue,
     CopyOptions,
     Receipts,
@@ -31,8 +30,8 @@ from kvctl.operate.copying import (
     write_copies,
 )
 from kvctl.operate.parts import fetch_or_describe, is_no_single_value
+from kvnode.protocol import causes
 from kvnode.protocol.backup.restores import BackupEntry, BackupValue
-from kvnode.protocol.limits import CACHE_IS_STRONG
 from kvnode.protocol.redis.databases import PAGES_HEADER, TABLES_HEADER, client_key, split_key
 from kvnode.protocol.redis.kinds import HEAD_KINDS
 from kvnode.protocol.redis.pages import kind_of, split_page_key, unpack_head
@@ -186,7 +185,7 @@ class KeyMerge:
             result = self._copy(client, {key: CopiedValue(parts)}, "strong")[key]
         if not isinstance(result, KvError):
             return Merged.RESTORED
-        if result.message != KEY_EXISTS:
+        if result.cause != causes.KEY_EXISTS:
             raise result
         return Merged.SKIPPED
 
@@ -230,7 +229,7 @@ class KeyMerge:
 def _is_conflict(reply: object) -> bool:
     """Whether a key exists, or needs another mode: its own, or that of a cache."""
     if isinstance(reply, Invalid):
-        return CACHE_IS_STRONG in reply.message
+        return reply.cause == causes.CACHE_IS_STRONG
     return isinstance(reply, Conflict)
 
 

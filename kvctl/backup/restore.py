@@ -27,6 +27,7 @@ from kvctl.output import tally
 from kvnode import config
 from kvnode.core.values.restored import restored_rows
 from kvnode.core.values.rowfile import FileRows, encode_rows
+from kvnode.protocol import causes
 from kvnode.protocol.annotations import Annotate
 from kvnode.protocol.backup.restores import (
     STAMP_BITS,
@@ -49,7 +50,6 @@ if TYPE_CHECKING:
 
 Reply = TypeVar("Reply")
 LOOK_S, POLL_S = 0.25, 0.03
-RESTORED = "this backup has been restored into it"
 COLLECTING = "it is still removing the pages of deleted collections"
 WIPE = "start its nodes on empty data directories"
 
@@ -166,11 +166,12 @@ def _fresh(
     ring = cluster.ring
     if copies := sum(min(report.keys, states[report.id].keys) for report in reports_of(cluster)):
         keys = tally(-(-copies // len(ring.owners[0])), "key")
-        text = f"cluster {ring.cluster} is not empty: it has {keys}"
+        cause = causes.CLUSTER_NOT_EMPTY
         noted = [state.progress for state in states.values()]
         if all(each and each.loading and each.backup == manifest.sha256 for each in noted):
-            text += f", and {RESTORED}"
-        raise Refused(text, f"restore into another cluster, or {WIPE}")
+            cause = causes.ALREADY_RESTORED
+        failure = cause(cluster=ring.cluster, keys=keys)
+        raise Refused.of(failure.with_hint(f"restore into another cluster, or {WIPE}"))
     time = max(state.time for state in states.values())
     return RestoreProgress(manifest.sha256, members.draw(STAMP_BITS), time, ring.epoch)
 

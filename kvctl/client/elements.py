@@ -12,9 +12,10 @@ import msgspec
 from msgspec.structs import replace
 
 from kvctl.client import requests
-from kvctl.client.errors import Conflict, Invalid, KvError
+from kvctl.client.errors import Conflict, Invalid, KvError, error_of_command
 from kvctl.client.items import Item
 from kvctl.client.session import Session
+from kvnode.protocol import causes
 from kvnode.protocol.redis.elements import (
     WINDOW,
     Element,
@@ -30,9 +31,6 @@ from kvnode.protocol.types import DEFAULT, EVENTUAL, MAJORITY, STRONG
 
 T = TypeVar("T")
 STEP_ELEMENTS = 10_000
-UNKNOWN_FUNCTION = ("cannot read that transaction", "does not know that function")
-"""What a node answers that is too old."""
-OLD_NODE = "kvctl needs nodes of release 0.6.0 or later for the elements of this collection"
 
 
 def reply_in(outcome: object, form: type[T]) -> T | None:
@@ -44,9 +42,10 @@ def reply_in(outcome: object, form: type[T]) -> T | None:
     reply = replies[0] if isinstance(replies, list) else replies
     if not isinstance(reply, dict):
         return None if reply is None else msgspec.msgpack.decode(reply, type=form)
-    if reply["text"].endswith(UNKNOWN_FUNCTION):
-        raise Invalid(OLD_NODE, "upgrade the nodes, or use kvctl export")
-    raise Invalid(reply["text"].removeprefix("ERR "))
+    error = error_of_command(reply)
+    if error.cause in (causes.UNKNOWN_FUNCTION, causes.UNREADABLE_TRANSACTION):
+        raise Invalid.of(causes.ELEMENTS_NEED_UPGRADE())
+    raise error
 
 
 def place_in(window: ElementWindow, rank: int) -> ListPlace | None:
@@ -121,7 +120,7 @@ class ElementWalk:
         except KvError as error:
             raise error.about(self._key) from None
         if window is None or window.kind != (self._first or window).kind:
-            raise Conflict("the key was deleted or replaced while it was read").about(self._key)
+            raise Conflict.of(causes.COLLECTION_REPLACED()).about(self._key)
         first = self._first = self._first or replace(window, elements=[])
         self.changed |= window.fingerprint != first.fingerprint
         news = self._without_anchor(window)

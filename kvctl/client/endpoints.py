@@ -20,6 +20,7 @@ import msgspec
 from kvctl.client.errors import Invalid, NoEndpoint
 from kvctl.output import suggest
 from kvnode.net.resolver import look_up
+from kvnode.protocol import causes
 from kvnode.protocol.names import NotAnAddress, read_addresses
 
 
@@ -84,7 +85,7 @@ def dialled(addresses: tuple[str, ...]) -> tuple[str, ...]:
             found += look_up(address)
     if not found:
         names = ", ".join(address.rpartition(":")[0] for address in addresses)
-        raise NoEndpoint(f"no machine is known as {names}", "--connect HOST:PORT")
+        raise NoEndpoint.of(causes.UNKNOWN_HOST(names=names))
     return tuple(dict.fromkeys(found))
 
 
@@ -199,7 +200,7 @@ def _last_up() -> Endpoints:
     """The cluster whose cluster.json was written last."""
     files = sorted((home() / "clusters").glob("*/cluster.json"), key=lambda p: p.stat().st_mtime)
     if not files:
-        raise NoEndpoint("no cluster is known", "kvctl up, or --connect HOST:PORT")
+        raise NoEndpoint.of(causes.NO_CLUSTER())
     return of_local(files[-1].parent.name)
 
 
@@ -229,7 +230,7 @@ def raise_if_stopped(found: Endpoints) -> None:
     if kind != "cluster" or has_process(home() / "clusters" / name):
         return
     again = "kvctl up" if name == "local" else suggest("kvctl up --name {}", name)
-    raise NoEndpoint(f"cluster {name} is stopped", f"{again} starts it with its data")
+    raise NoEndpoint.of(causes.CLUSTER_STOPPED(name=name, command=again))
 
 
 def has_process(directory: Path) -> bool:

@@ -9,7 +9,9 @@ from __future__ import annotations
 
 from typing import Any, ClassVar, Self
 
-from kvnode.protocol.limits import PAIR_HINT, PAIR_TOO_LARGE
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
+from kvnode.protocol.legacy.failures import cause_of
 from kvnode.protocol.requests import Failed, Story
 from kvnode.protocol.wire import Error
 
@@ -18,12 +20,15 @@ class KvError(Exception):
     """A request that did not succeed.
 
     `str(error)` names the key, where the request was about one. `message` is the sentence without
-    it, `hint` says what to do next, and `applied` is "no" or "maybe".
+    it, `hint` says what to do next, and `applied` is "no" or "maybe". Sentences may change
+    between releases: compare `cause`.
     """
 
     exit: ClassVar[int] = 1
     key: bytes | None = None
     """The key that the request was about. None if it was about none, or about many."""
+    cause: str | None = None
+    """The stable name of the reason, such as `key_exists`. None if the class says all that is known."""
 
     def __init__(
         self,
@@ -33,6 +38,7 @@ class KvError(Exception):
         maybe_applied: bool = False,
         acked: int = 0,
         story: Story | None = None,
+        cause: str | None = None,
     ) -> None:
         super().__init__(message)
         self.message = message
@@ -40,6 +46,12 @@ class KvError(Exception):
         self.applied = "maybe" if maybe_applied else "no"
         self.acked = acked
         self.story = story
+        self.cause = cause
+
+    @classmethod
+    def of(cls, failure: Failure, **outcome: Any) -> Self:
+        """The exception for a failure. `outcome` has further arguments, such as `maybe_applied`."""
+        return cls(failure.sentence, failure.hint, cause=failure.cause or None, **outcome)
 
     def about(self, key: bytes) -> Self:
         """The error itself, which names this key from now on, in its hint, too."""
@@ -133,13 +145,18 @@ def error_of(failed: Failed) -> KvError:
     kind = _CLASSES[failed.error]
     if failed.maybe_applied and kind in (Refused, Overloaded, Conflict):
         kind = Indeterminate
-    return kind(
-        failed.message,
-        PAIR_HINT if PAIR_TOO_LARGE in failed.message else failed.hint,
-        maybe_applied=failed.maybe_applied,
-        acked=failed.acked,
-        story=failed.story,
+    failure = failed.failure
+    if failed.cause == causes.PAIR_TOO_LARGE:  # older nodes give no hint
+        failure = failure.with_hint(causes.PAIR_TOO_LARGE.hint)
+    return kind.of(
+        failure, maybe_applied=failed.maybe_applied, acked=failed.acked, story=failed.story
     )
+
+
+def error_of_command(problem: dict[str, Any]) -> Invalid:
+    """The exception for the error of one command, as it stands in the reply of a transaction."""
+    sentence = problem["text"].removeprefix("ERR ")
+    return Invalid(sentence, cause=problem.get("cause") or cause_of(sentence) or None)
 
 
 class LaunchFailed(KvError):

@@ -13,6 +13,7 @@ from functools import cached_property
 from msgspec import Struct
 
 from kvctl.client.errors import Conflict, Invalid, KvError
+from kvnode.protocol import causes
 from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.redis.kinds import DESCRIBED, kind_name, unpack_collection
 from kvnode.protocol.requests import Story
@@ -153,10 +154,7 @@ class Item:
         if not siblings:
             return None
         if len(siblings) > 1:
-            raise Conflict(
-                f"the key has {len(siblings)} siblings",
-                "merge them and put the result with this item's context",
-            ).about(self.key)
+            raise Conflict.of(causes.HAS_SIBLINGS(count=len(siblings))).about(self.key)
         if siblings[0].meta & DESCRIBED and not self._listed:
             text = f"this only describes a {siblings[0].value.decode()}"
             raise Invalid(text, "Client.elements reads it").about(self.key)
@@ -194,7 +192,7 @@ class NotFound(KvError):
     exit = 5
 
     def __init__(self, message: str, item: Item) -> None:
-        super().__init__(message)
+        super().__init__(message, cause=str(causes.NOT_FOUND))
         self.args = (message, item)  # with these it is made again after it was pickled
         self.item = item
 

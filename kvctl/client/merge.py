@@ -23,6 +23,7 @@ from typing import Any, TypeAlias
 
 from kvctl.client.errors import Conflict, Invalid
 from kvctl.client.items import Item, Sibling
+from kvnode.protocol import causes
 
 Merge: TypeAlias = Callable[[Item], bytes]
 """(An item with at least one sibling) -> the value that replaces them."""
@@ -80,11 +81,7 @@ def merged(item: Item, merge: Merge | None = None) -> bytes | None:
     if len(item.siblings) < 2:
         return item.value
     if merge is None:
-        raise Conflict(
-            f"the key has {len(item.siblings)} siblings, and no merge is given: "
-            f"merge=union joins JSON arrays, union_by(b',') joins words, and last_write keeps only the "
-            f"newest value; all are in kvctl, and a function of yours works, too"
-        ).about(item.key)
+        raise Conflict.of(causes.NO_MERGE(count=len(item.siblings))).about(item.key)
     return merge(item)
 
 

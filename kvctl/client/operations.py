@@ -25,6 +25,7 @@ from kvctl.client.pump import TRIES
 from kvctl.client.requests import RAISE, Count, Key, no_such_option
 from kvctl.client.session import Call, Session
 from kvctl.compat import deprecated_options
+from kvnode.protocol import causes
 from kvnode.protocol import requests as m
 
 if TYPE_CHECKING:
@@ -181,7 +182,7 @@ class Operations:
             call = self._do(via, timeout, walk.ask)
             window = walk.take(call.outcome)
             if walk.lost_place or (one_moment and walk.changed):
-                raise Conflict("the collection changed while it was read").about(item.key)
+                raise Conflict.of(causes.COLLECTION_CHANGED()).about(item.key)
             for element in window.elements:
                 yield for_caller(element)
 
@@ -468,7 +469,7 @@ class Operations:
             if not new or work.replies(self._do(None, left(), work.write, new)) is not None:
                 return {**old, **new}
             if tries <= 0 or left.over:
-                raise Conflict("others kept changing the keys of this transaction")
+                raise Conflict.of(causes.TRANSACTION_CONFLICT())
 
     def get_many(
         self,

@@ -21,6 +21,7 @@ from kvctl.client.pump import TRIES
 from kvctl.client.requests import RAISE, Count, Key, no_such_option
 from kvctl.client.session import Call, Session
 from kvctl.compat import deprecated_options
+from kvnode.protocol import causes
 from kvnode.protocol import requests as m
 
 if TYPE_CHECKING:
@@ -177,7 +178,7 @@ class AsyncOperations:
             call = await self._do(via, timeout, walk.ask)
             window = walk.take(call.outcome)
             if walk.lost_place or (one_moment and walk.changed):
-                raise Conflict("the collection changed while it was read").about(item.key)
+                raise Conflict.of(causes.COLLECTION_CHANGED()).about(item.key)
             for element in window.elements:
                 yield for_caller(element)
 
@@ -464,7 +465,7 @@ class AsyncOperations:
             if not new or work.replies(await self._do(None, left(), work.write, new)) is not None:
                 return {**old, **new}
             if tries <= 0 or left.over:
-                raise Conflict("others kept changing the keys of this transaction")
+                raise Conflict.of(causes.TRANSACTION_CONFLICT())
 
     async def get_many(
         self,

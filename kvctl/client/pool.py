@@ -23,6 +23,7 @@ import zmq
 
 from kvctl.client.errors import KvError, Misused, Unavailable
 from kvctl.client.pump import Pump
+from kvnode.protocol import causes
 from kvnode.protocol.authors import Author
 
 if TYPE_CHECKING:
@@ -62,7 +63,7 @@ class Lent(Pump):
         # It may have struck in the middle of a turn, and nobody knows what has been sent.
         self.links.close()
         if isinstance(error, zmq.ZMQError):
-            raise Unavailable(f"no connection can be made: {error.strerror}") from error
+            raise Unavailable.of(causes.NO_SOCKET(problem=error.strerror)) from error
 
 
 class Pool:

@@ -29,6 +29,7 @@ from kvctl.client.errors import Misused
 from kvctl.client.links import Links
 from kvctl.client.pump import POLL_MS, Pump
 from kvctl.client.session import Session
+from kvnode.protocol import causes
 from kvnode.protocol.authors import Author
 from kvnode.protocol.ring import Ring
 
@@ -96,7 +97,7 @@ class AsyncPool:
         self._ticker.cancel()
         self._dropped.detach()
         loop, self._loop = self._loop, None
-        self.session.abandon("the client was closed before an answer came")
+        self.session.abandon(causes.CLIENT_CLOSED())
         _close(loop, self._watched, self._pump.links)
 
     # ---- for requests ----------------------------------------------------------------------
@@ -167,7 +168,7 @@ class AsyncPool:
             self._pump.turn(0)
             self._watch()
         except zmq.ZMQError as error:
-            self.session.abandon(f"no connection can be made: {error.strerror}")
+            self.session.abandon(causes.NO_SOCKET(problem=error.strerror))
             return
         finally:
             self._anchor[:] = [self] if self.session.in_flight else []

@@ -9,12 +9,16 @@ from collections.abc import Iterable
 from random import SystemRandom
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
 from kvctl.client.clocks import monotonic
 from kvctl.client.errors import Invalid, NoEndpoint, Refused
 from kvctl.client.links import Heard, Links
 from kvctl.client.routes import FirstAnswers
 from kvctl.client.session import Call, Session
+from kvnode.protocol import causes
 from kvnode.protocol.authors import Author
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.requests import Failed, Welcome
 from kvnode.protocol.ring import Ring
 
@@ -50,7 +54,7 @@ class Pump:
         self.session = Session(addresses, SystemRandom().getrandbits(31) << 32, author, rack=rack)
         self.links = Links(cluster_id, key)
         self._first = FirstAnswers(addresses)
-        self._refusal = ""
+        self._refusal: Failure | None = None
         """What an endpoint said in the place of a ring."""
         self._addresses = addresses
         self._look_at = 0.0
@@ -110,19 +114,17 @@ class Pump:
     def no_answer(self) -> NoEndpoint:
         """The error for a cluster of which no node has answered."""
         other = self.links.other_version
-        why = f": a node there speaks protocol {other}" if other is not None else ""
+        addresses = ", ".join(self._addresses)
         if self._refusal:
-            return NoEndpoint(self._refusal, "read the log of that node")
-        return NoEndpoint(
-            f"no answer from {', '.join(self._addresses)}{why}",
-            "kvctl up, or --connect HOST:PORT of a running node",
-        )
+            return NoEndpoint.of(self._refusal.with_hint("read the log of that node"))
+        if other is not None:
+            return NoEndpoint.of(causes.OTHER_PROTOCOL(addresses=addresses, protocol=other))
+        return NoEndpoint.of(causes.NO_ANSWER(addresses=addresses))
 
     def _refused(self, address: str) -> Refused:
         """The error for a node that does not accept this client's key, or its lack of one."""
-        return Refused(
-            f"the node at {address} {self.links.refusals[address]}",
-            "kvctl config view --origin shows the key in use; kvctl config set key FILE sets it",
+        return Refused.of(
+            causes.HANDSHAKE_REFUSED(address=address, reason=self.links.refusals[address])
         )
 
     def turn(self, wait_s: float) -> None:
@@ -178,7 +180,8 @@ class Pump:
                 if isinstance(message, Welcome):
                     self._first.answers[address] = message, self.session.now
                 elif isinstance(message, Failed):
-                    self._refusal = f"{address} does not serve this client: it is {message.message}"
+                    text = f"{address} does not serve this client: it is {message.sentence}"
+                    self._refusal = replace(message.failure, sentence=text)
                     self._first.failed.add(address)
                     self.session.lost(address)
 

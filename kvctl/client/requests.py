@@ -17,9 +17,10 @@ from kvctl.client.errors import Invalid, KvError
 from kvctl.client.items import Item, NotFound, Sibling, Written
 from kvctl.client.session import Call, Session
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.protocol import requests as m
 from kvnode.protocol.authors import TO_BE_NAMED
-from kvnode.protocol.limits import PAIR_HINT, meta_problem, pair_problem
+from kvnode.protocol.limits import meta_problem, pair_problem
 from kvnode.protocol.requests import ChangeKind, Plan
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.transactions import KeyStep, Transact, transaction_problem
@@ -75,7 +76,7 @@ def key_bytes(key: Key) -> bytes:
     if not raw:
         raise Invalid("the key is empty")
     if len(raw) > config.KEY_BYTES_MAX:
-        raise Invalid(f"the key is {len(raw)} bytes long, the most is {config.KEY_BYTES_MAX}")
+        raise Invalid(f"the key is {len(raw)} bytes long; the limit is {config.KEY_BYTES_MAX}")
     return raw
 
 
@@ -319,9 +320,11 @@ def put(
     )
     # Below the ceiling only an owner can judge the size: the key may hold as much already.
     if session.welcome and len(ask.value or b"") > config.PAIR_BYTES_CEILING:
-        raise Invalid(pair_problem(ask, session.welcome.max_pair_bytes), PAIR_HINT)
+        problem = pair_problem(ask, session.welcome.max_pair_bytes)
+        assert problem is not None
+        raise Invalid.of(problem)
     if meta and (problem := meta_problem(ask.value, meta)):
-        raise Invalid(problem)
+        raise Invalid.of(problem)
     return ask
 
 
@@ -367,9 +370,8 @@ def item_of(call: Call) -> Item:
 
 def has_value(call: Call) -> bool:
     """Whether a get has met a value, even one that it cannot return. Raises any other error."""
-    from kvnode.protocol.redis.pages import NO_SINGLE_VALUE
 
-    if isinstance(call.outcome, Invalid) and NO_SINGLE_VALUE in call.outcome.message:
+    if isinstance(call.outcome, Invalid) and call.outcome.cause == causes.NO_SINGLE_VALUE:
         return True
     return item_of(call).found
 
@@ -377,7 +379,7 @@ def has_value(call: Call) -> bool:
 def found(item: Item) -> Item:
     """The item itself, if it has a value. Raises `NotFound` otherwise."""
     if not item.found:
-        raise NotFound("the key has no value", item).about(item.key)
+        raise NotFound(causes.NOT_FOUND().sentence, item).about(item.key)
     return item
 
 
@@ -425,8 +427,8 @@ class Adding:
         try:
             self.total = int(old or 0) + self._by
         except ValueError:
-            problem = f"the value {old!r:.60} is not a whole number"
-            raise Invalid(problem).about(key_bytes(self._key)) from None
+            text = f"the value {old!r:.60} is not a whole number"
+            raise Invalid(text).about(key_bytes(self._key)) from None
         return b"%d" % self.total
 
 
@@ -439,7 +441,7 @@ class Transacting:
         if len(set(raw)) < len(raw):
             raise Invalid("a key is named twice, as text and as bytes")
         if problem := transaction_problem(raw, 2 * len(raw)):
-            raise Invalid(problem)
+            raise Invalid.of(problem)
         self._ttl_ms = 0 if ttl is None else ttl_ms_of(ttl)
         self._versions: dict[bytes, bytes] = {}
         self._kept: dict[Key, list[Any]] = {}
@@ -476,7 +478,7 @@ class Transacting:
             numbers = (b"%d" % number for number in (expires_at, flags, kind))
             steps.append(KeyStep(self._keys[key], b"kv:write", (a_value(value), *numbers)))
             if problem := meta_problem(value, kind):
-                raise Invalid(problem).about(self._keys[key])
+                raise Invalid.of(problem).about(self._keys[key])
         return Transact(session.next_rid(), tuple(steps), timeout_ms, self._versions, db=session.db)
 
     @staticmethod

@@ -12,6 +12,8 @@ from random import Random
 
 from kvctl.client.call import BACKOFF_S_MAX, GRACE_S, Call
 from kvctl.client.errors import Indeterminate, KvError, NoEndpoint, Unavailable
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.requests import (
     CancelMoves,
     ClientRequest,
@@ -74,15 +76,15 @@ def rules_out(ask: ClientRequest, failed: Failed) -> bool:
     return knew_of_others and ask.condition == Condition.MATCH and not failed.maybe_applied
 
 
-def unanswered(ask: ClientRequest, why: str, *, connected: bool) -> KvError:
+def unanswered(ask: ClientRequest, why: Failure, *, connected: bool) -> KvError:
     """The error for a request whose outcome nobody told."""
     if not connected:
-        return NoEndpoint(why, "kvctl up")
+        return NoEndpoint.of(why.with_hint("kvctl up"))
     if isinstance(ask, Put):
         hint = "kvctl get KEY, before you write it again"
-        return Indeterminate(why, hint, maybe_applied=True)
+        return Indeterminate.of(why.with_hint(hint), maybe_applied=True)
     changes = isinstance(ask, CommitPlan | CancelMoves) or not may_repeat(ask, maybe_applied=True)
-    return Indeterminate(why, "kvctl status", maybe_applied=changes)
+    return Indeterminate.of(why.with_hint("kvctl status"), maybe_applied=changes)
 
 
 def unreachable(pinned: str) -> KvError:
@@ -90,7 +92,5 @@ def unreachable(pinned: str) -> KvError:
     key.
     """
     if pinned:
-        return Unavailable(
-            f"{pinned} cannot be reached", "leave out --via: another node can answer"
-        )
-    return Unavailable("no owner of this key can be reached", "kvctl status")
+        return Unavailable.of(causes.NODE_UNREACHABLE(address=pinned))
+    return Unavailable.of(causes.NO_OWNER())

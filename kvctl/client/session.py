@@ -45,13 +45,12 @@ from kvctl.client.retries import Paused
 from kvctl.client.routes import Routes
 from kvctl.client.throttle import Throttle, Throttles
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.protocol.authors import TO_BE_NAMED, Author
 from kvnode.protocol.codec import Greeting
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.faults import SetFault
 from kvnode.protocol.requests import (
-    AFTER_DEADLINE,
-    LATE_FOR_STRONG,
-    STOPPING,
     ClientReply,
     ClientRequest,
     Failed,
@@ -63,7 +62,6 @@ from kvnode.protocol.requests import (
     Welcome,
     Written,
     can_be_fenced,
-    no_local_owner,
     second_round,
     to_register,
 )
@@ -198,7 +196,7 @@ class Session:
         elif type(ask) is Get or type(ask) is Put:
             address = routes.owners[hash_slot(ask.key) >> routes.shift][0]
             if routes.rack and not routes.owners_for(ask):
-                self._end(call, Refused(no_local_owner(routes.rack), "kvctl status"))
+                self._end(call, Refused.of(causes.NO_LOCAL_OWNER(rack=routes.rack)))
                 return
             if ask.mode == STRONG and (call.tried or routes.slow or address not in routes.reached):
                 address = self._await_sign_of_life(call)
@@ -443,7 +441,8 @@ class Session:
         self._advance(call, event)
         if outcome is call.refused and call.maybe_applied:
             # That node has left no trace, but a later one may have.
-            outcome = retries.unanswered(call.ask, outcome.message, connected=True)
+            failure = Failure(outcome.cause or "", Error.INDETERMINATE, outcome.message)
+            outcome = retries.unanswered(call.ask, failure, connected=True)
         call.outcome = outcome
         if call.notify is not None:
             call.notify(call)
@@ -455,7 +454,7 @@ class Session:
             self._begin_second_round(address, call, ask)
 
     def _failed(self, address: str, failed: Failed) -> None:
-        if failed.message == LATE_FOR_STRONG:
+        if failed.cause == causes.LATE_FOR_STRONG:
             return self._on_strong_key(address, failed)
         if self._clocks.is_question(address, failed.rid):
             # What has waited for this answer would have been refused alike.
@@ -530,11 +529,11 @@ class Session:
                 call.refused = error_of(failed)
             if failed.error in (Error.UNAVAILABLE, Error.REFUSED) and self._try_next(call):
                 return
-            passing = failed.message == STOPPING or failed.starting
+            passing = failed.cause == causes.STOPPING or failed.starting
             if failed.starting and not call.pinned:
                 passing = call.deadline - self.now > 2 * call.pause
                 call.refused = None
-            if failed.message == AFTER_DEADLINE or (passing and not call.pinned):
+            if failed.cause == causes.AFTER_DEADLINE or (passing and not call.pinned):
                 # A clock has jumped, and is read again; or the node may be back in a moment.
                 call.tried = ()
                 self._paused.back_off(call, self.now, self._rng)
@@ -557,18 +556,18 @@ class Session:
         for message in messages:
             who, refused = f"{node.name} of {'this' if ours else 'another'} cluster", False
             if isinstance(message, Failed) and message.error == Error.REFUSED:
-                who, refused = message.message, not message.maybe_applied
+                who, refused = message.sentence, not message.maybe_applied
                 if ours:
                     self._follow(address)
             elif isinstance(message, Welcome) and ours:
                 self._learn(message)
-            why = f"{who} answers in the place of {self._named(address)}"
+            why = causes.NODE_REPLACED(other=who, node=self._named(address))
             unsent = [call.ask.rid for call in self._awaiting_welcome(address)]
             for rid in (message.rid, *unsent):
                 call = self._pending.get(rid)
                 if call is not None:
                     call.lost = True
-                    call.refused = Unavailable(why, "kvctl check" if ours else FOUNDED_ANEW)
+                    call.refused = Unavailable.of(why if ours else why.with_hint(FOUNDED_ANEW))
                     self._retry_or_end(call, why, maybe_applied=rid == message.rid and not refused)
         self._send_elsewhere(address)
 
@@ -602,7 +601,7 @@ class Session:
                     self._follow(self._rng.choice(others))
                 self._retry_or_end(
                     call,
-                    f"the connection to {self._named(address)} broke",
+                    causes.CONNECTION_LOST(node=self._named(address)),
                     maybe_applied=used and call.state in AT_NODE and rid not in never,
                 )
 
@@ -632,7 +631,7 @@ class Session:
                 continue  # by the callback of another one
             if call.deadline + call.grace <= now:
                 self._routes.silent(call.address, now)
-                self._end_unanswered(call, f"{self._named(call.address)} did not answer in time")
+                self._end_unanswered(call, causes.TIMEOUT(node=self._named(call.address)))
             elif now - call.sent_at > max(
                 PATIENCE_S_MIN, (call.deadline - call.sent_at) * config.PATIENCE
             ):
@@ -656,7 +655,7 @@ class Session:
         self._send_elsewhere(call.address)
         self._ask_another(call)
 
-    def _retry_or_end(self, call: Call, why: str, *, maybe_applied: bool) -> None:
+    def _retry_or_end(self, call: Call, why: Failure, *, maybe_applied: bool) -> None:
         """A request got no answer from its node, and no other one will come from there."""
         self._close_attempt(call, maybe_applied=maybe_applied)
         if call.state is SENT:
@@ -685,10 +684,10 @@ class Session:
         name = next((member.id for member in members if member.address == address), "")
         return f"{name} ({address})" if name else address
 
-    def _end_unanswered(self, call: Call, why: str) -> None:
+    def _end_unanswered(self, call: Call, why: Failure) -> None:
         self._end(call, retries.unanswered(call.ask, why, connected=self.ring is not None))
 
-    def abandon(self, why: str) -> None:
+    def abandon(self, why: Failure) -> None:
         """End every request at once, because nobody will hear the answers."""
         held = [call for throttle in self._throttles.values() for call in throttle.held]
         calls = [*self._pending.values(), *(call for _, call in self._paused), *held]
@@ -832,9 +831,9 @@ class Session:
                 self._send_again(call, released=True)
                 continue
             repeated = call.maybe_applied
-            why = f"{self._named(address)} has more requests than it can answer in time"
+            why = causes.NODE_OVERLOADED(node=self._named(address))
             kind = Indeterminate if repeated else Overloaded
-            self._end(call, kind(why, "kvctl status", maybe_applied=repeated))
+            self._end(call, kind.of(why, maybe_applied=repeated))
 
 
 def _speaks_for_others(ask: ClientRequest) -> bool:

@@ -26,7 +26,7 @@ from kvctl.facts.racks import busiest
 from kvctl.facts.replicacount import positions
 from kvctl.facts.shape import leave_space_problems, progress
 from kvctl.facts.tombstones import tombstone_bytes
-from kvnode.protocol.backup.restores import UNFINISHED
+from kvnode.protocol import causes
 from kvnode.protocol.requests import Change, ClusterReport
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.shares import racks_suffice
@@ -158,7 +158,7 @@ def _obstacle(seen: Observation, limits: Limits, changed_s: float) -> Decision |
     if seen.odd:
         return Decision(Do.WAIT, "unwell", f"{', '.join(seen.odd)}: every member must be up first")
     if seen.restoring:
-        return Decision(Do.WAIT, "restoring", UNFINISHED)
+        return Decision(Do.WAIT, "restoring", causes.RESTORE_UNFINISHED().sentence)
     if seen.moving:
         return Decision(Do.WAIT, "moving", seen.moving)
     if not seen.agreed:
@@ -319,7 +319,9 @@ class LoadMeter:
         racked = racks_suffice(members, copies)
         sizes = [some for some in (members, members[:-1]) if racked and some]
         return Observation(
-            restoring=any(report.problem == UNFINISHED for report in reports_of(cluster)),
+            restoring=any(
+                report.cause == causes.RESTORE_UNFINISHED for report in reports_of(cluster)
+            ),
             now_s=now_s,
             n=ring.n,
             members=tuple(m.id for m in members),

@@ -26,7 +26,7 @@ def newcomer_problem(cluster: ClusterReport, node: str) -> KvError | None:
         cluster.ring, node, waits.address if waits is not None else ""
     )
     if problem:
-        return Invalid(problem, "kvctl node ls")
+        return Invalid(str(problem), "kvctl node ls")
     if waits is None:
         return NoSuchObject(
             f"no node {node} is waiting to join this cluster",

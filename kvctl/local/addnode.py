@@ -79,7 +79,7 @@ def next_node(cluster: Cluster, ring: Ring, name: str = "", but: Collection[str]
     taken |= {path.name for path in cluster.path.iterdir() if path.is_dir()}
     problem = (name_problem(name) or newcomer_problem(ring, name)) if name else ""
     if problem:
-        raise Invalid(problem, "kvctl node ls, kvctl node add")
+        raise Invalid(str(problem), "kvctl node ls, kvctl node add")
     if name in taken:
         raise Invalid(
             f"cluster {cluster.name} has, or has had, a node {name}",

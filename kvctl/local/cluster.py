@@ -40,7 +40,7 @@ from kvctl.local.spec import ClusterSpec as ClusterSpec
 from kvctl.local.spec import NodeSpec as NodeSpec
 from kvctl.local.spec import door_address as door_address
 from kvctl.output import suggest
-from kvnode.protocol import events
+from kvnode.protocol import causes, events
 
 if TYPE_CHECKING:
     from kvctl.client.blocking import Client
@@ -468,7 +468,7 @@ class Cluster:
                     told = _status_by(client, name, wanted, 0.5 + (time.monotonic() - began) / 10)
             except KvError as error:
                 # An empty founder can do no more while the nodes that it waits for are stopped.
-                if "a founder that waits" in error.message and len(wanted) < len(self.spec.nodes):
+                if error.cause == causes.BOOTSTRAP_WAITING and len(wanted) < len(self.spec.nodes):
                     return
             else:
                 if name in told.ring.former and any(o.member.id == name for o in told.outside):

@@ -18,7 +18,7 @@ from kvctl.client.requests import Count, WithSiblings, count_of
 from kvctl.operate.pageorder import TreePart, in_page_order
 from kvctl.operate.parts import PartSpool, PartWriter
 from kvnode import config
-from kvnode.protocol.limits import NO_PAGES_IN_CACHE, PAIR_HINT, PAIR_SETTING, PAIR_TOO_LARGE
+from kvnode.protocol import causes
 from kvnode.protocol.requests import OtherValue
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import DEFAULT, MAJORITY
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 BATCH_KEYS, BATCH_BYTES = 512, 4 * 1024 * 1024
 """A batch is written once it has so many keys, or so many bytes of values."""
 RETRY_PAUSES_S = (0.1, 0.5, 1, 2, 4)
-KEY_EXISTS = "the key exists"
 Result = TypeVar("Result")
 Receipts: TypeAlias = dict[bytes, Written | KvError]
 
@@ -123,7 +122,7 @@ def write_copies(
             by_mode.setdefault(options.mode or copy.mode, {})[key] = copy.content
     for mode, values in by_mode.items():
         for key, result in _write_values(client, values, options._replace(mode=mode)).items():
-            too_large = isinstance(result, KvError) and PAIR_TOO_LARGE in result.message
+            too_large = isinstance(result, KvError) and result.cause == causes.PAIR_TOO_LARGE
             may_have_pages = mode == "strong" and options.if_match is None
             if too_large and may_have_pages and values[key][0].kind != "string":
                 result = _write_parts(client, key, map(TreePart, values[key]), options)
@@ -132,7 +131,7 @@ def write_copies(
 
 
 def _is_refused_by_cache(result: Written | KvError) -> bool:
-    return isinstance(result, Invalid) and NO_PAGES_IN_CACHE in result.message
+    return isinstance(result, Invalid) and result.cause == causes.NO_PAGES_IN_CACHE
 
 
 def _as_one_value(spool: PartSpool) -> Sibling | None:
@@ -143,19 +142,20 @@ def _as_one_value(spool: PartSpool) -> Sibling | None:
 def _siblings_refusal(client: Client, key: bytes, values: Sequence[Sibling]) -> KvError | None:
     """Why siblings fit no put, or why an older node would take only the first ones."""
     if len(values) > config.SIBLINGS_MAX:
-        return Conflict(f"it has {len(values)} siblings; the limit is {config.SIBLINGS_MAX}")
+        return Conflict.of(
+            causes.TOO_MANY_SIBLINGS(count=len(values), limit=config.SIBLINGS_MAX).with_hint("")
+        )
     sizes = [len(each.value) for each in values]
     room = config.FRAME_BYTES_MAX - config.PAIR_BYTES_CEILING
     if sum(sizes) > room:
-        return Invalid(f"its siblings are {sum(sizes)} {PAIR_TOO_LARGE} {room}")
+        return Invalid.of(causes.SIBLINGS_TOO_LARGE(size=sum(sizes), limit=room))
     welcome = client.admin.welcome()
     limit = welcome.max_pair_bytes
     # A node takes more than its limit if the key holds as much already.
     most = config.PAIR_BYTES_CEILING if welcome.sibling_puts else max(limit - len(key), sizes[0])
     if max(sizes) <= most:
         return None
-    text = f"key and value are {len(key) + max(sizes)} {PAIR_TOO_LARGE} {limit} ({PAIR_SETTING})"
-    return Invalid(text, PAIR_HINT)
+    return Invalid.of(causes.PAIR_TOO_LARGE(size=len(key) + max(sizes), limit=limit))
 
 
 def _write_values(
@@ -223,7 +223,7 @@ def _write_parts(
         for part, tree in parts:
             writer.add(part, tree)
         if not writer.finish(if_absent=options.if_absent):
-            return Conflict(KEY_EXISTS).about(key)
+            return Conflict.of(causes.KEY_EXISTS()).about(key)
     except KvError as error:
         writer.discard()
         return error.about(key)

@@ -12,7 +12,7 @@ from typing import NamedTuple, TypeVar
 import msgspec
 
 from kvctl.client.blocking import Client, next_window
-from kvctl.client.elements import OLD_NODE, ElementWalk, id_text, place_in, reply_in
+from kvctl.client.elements import ElementWalk, id_text, place_in, reply_in
 from kvctl.client.errors import Conflict, Invalid
 from kvctl.client.items import Item
 from kvctl.operate.editing import (
@@ -24,6 +24,7 @@ from kvctl.operate.editing import (
 )
 from kvctl.operate.fields import FieldName
 from kvctl.operate.parts import first_part
+from kvnode.protocol import causes
 from kvnode.protocol.redis.elements import (
     CHANGE,
     WINDOW,
@@ -76,7 +77,7 @@ def window_or_excerpt(client: Client, key: bytes, query: WindowQuery) -> Element
     try:
         return read_window(client, key, query)
     except Invalid as error:
-        if error.message != OLD_NODE:
+        if error.cause != causes.ELEMENTS_NEED_UPGRADE:
             raise
     part = first_part(client, key, query.count)
     if part is None:

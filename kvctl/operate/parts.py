@@ -18,11 +18,12 @@ import msgspec
 from msgspec.structs import replace
 
 from kvctl.client.blocking import Client, fetch_in_detail
-from kvctl.client.errors import Conflict, Invalid, KvError
+from kvctl.client.errors import Conflict, Invalid, KvError, error_of_command
 from kvctl.client.items import Item, Sibling
 from kvctl.client.requests import key_bytes, ttl_ms_of
 from kvctl.operate.partprogress import report_part
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.messages import Transact, Written
 from kvnode.protocol.redis.kinds import (
@@ -35,8 +36,6 @@ from kvnode.protocol.redis.kinds import (
 )
 from kvnode.protocol.redis.pages import (
     FIRST_PART,
-    NO_SINGLE_VALUE,
-    TOO_MUCH_AT_ONCE,
     kind_of,
     least_plain_bytes,
 )
@@ -144,13 +143,13 @@ def _run(client: Client, steps: Iterable[KeyStep]) -> Any:
     replies = msgspec.msgpack.decode(written.reply)
     for reply in replies if isinstance(replies, list) else [replies]:
         if isinstance(reply, dict) and reply["type"] == "problem":
-            raise Invalid(reply["text"].removeprefix("ERR "))
+            raise error_of_command(reply)
     return replies
 
 
 def is_no_single_value(outcome: object) -> bool:
     """Whether a get has failed because its key holds a stream, or a collection of more than 1 MB."""
-    return isinstance(outcome, Invalid) and NO_SINGLE_VALUE in outcome.message
+    return isinstance(outcome, Invalid) and outcome.cause == causes.NO_SINGLE_VALUE
 
 
 def fetch_or_describe(
@@ -238,7 +237,7 @@ def read_parts(client: Client, key: bytes, *, one_moment: bool = False) -> PartS
             try:
                 version, reply = _run(client, [KeyStep(key, b"kv:version"), step])
             except KvError as error:
-                if TOO_MUCH_AT_ONCE in error.message and count > 1:
+                if error.cause in causes.TOO_MANY_PAGES and count > 1:
                     count = max(count // 8, 1)  # these elements are far larger than most
                     continue
                 spool.close()
@@ -302,7 +301,7 @@ class PartWriter:
         try:
             existed, *_ = _run(self._client, steps)
         except Invalid as error:
-            halves = _halves(part) if TOO_MUCH_AT_ONCE in error.message else []
+            halves = _halves(part) if error.cause in causes.TOO_MANY_PAGES else []
             if tree or not halves:
                 raise
             for half in halves:

@@ -19,6 +19,7 @@ from kvctl.client import call as wire
 from kvctl.client.errors import KvError, NoEndpoint
 from kvctl.client.pump import CONNECT_S, LOOK_S
 from kvctl.client.session import Session
+from kvnode.protocol import causes
 from kvnode.protocol.authors import Author
 from kvnode.protocol.codec import (
     CLIENT,
@@ -28,6 +29,7 @@ from kvnode.protocol.codec import (
     encode_batches,
     encode_greeting,
 )
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.requests import ClientReply, Failed, Got, Put, Scan, Scanned, Welcome, Written
 from kvnode.protocol.types import Address, NodeId
 from kvnode.protocol.wire import Error
@@ -53,7 +55,9 @@ def record_outcome(call: Call, sent: wire.Call) -> None:
     if isinstance(outcome, KvError):
         error = Error(outcome.exit) if outcome.exit in set(Error) else Error.UNAVAILABLE
         maybe = outcome.applied == "maybe"
-        call.result = Failed(call.ask.rid, 0, error, outcome.message, maybe_applied=maybe)
+        call.result = Failed.of(
+            Failure(outcome.cause or "", error, outcome.message), call.ask.rid, maybe_applied=maybe
+        )
     else:
         assert isinstance(outcome, Got | Written | Scanned)
         call.result = outcome
@@ -110,7 +114,7 @@ class SimPump:
     def close(self, why: str) -> None:
         """End every call, and hear nothing more."""
         self.closed = True
-        self.session.abandon(why)
+        self.session.abandon(causes.CLIENT_CLOSED())
         queued, self._queued = self._queued, []
         for call, _ in queued:
             call.outcome = NoEndpoint(why)

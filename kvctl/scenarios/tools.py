@@ -19,7 +19,7 @@ from kvctl.backup.chain import BackupChain
 from kvctl.backup.create import ClusterSnapshot
 from kvctl.backup.file import BackupBase, BackupReader, BackupSource, BackupWriter
 from kvctl.backup.merge import KeyMerge, Merged
-from kvctl.backup.restore import RESTORED, plan_restore, restore
+from kvctl.backup.restore import plan_restore, restore
 from kvctl.client.admin import conversion
 from kvctl.client.call import Call, Outcome
 from kvctl.client.errors import (
@@ -34,6 +34,7 @@ from kvctl.client.errors import (
 from kvctl.client.session import Session
 from kvctl.scenarios.blocking import SimClient
 from kvctl.scenarios.sessions import SimSessions
+from kvnode.protocol import causes
 from kvnode.protocol.authors import Author
 from kvnode.protocol.backup.restores import BackupEntry
 from kvnode.protocol.backup.snapshots import OpenSnapshot
@@ -240,5 +241,5 @@ class SimTools:
         except KvctlEnded:
             return "kvctl was ended"
         except KvError as error:
-            return "" if RESTORED in error.message else error.message
+            return "" if error.cause == causes.ALREADY_RESTORED else error.message
         return ""

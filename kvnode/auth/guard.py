@@ -21,11 +21,12 @@ from kvnode import config
 from kvnode.auth.identities import Identities, Principal, fingerprint, password_hash
 from kvnode.auth.roles import MONITORING, NEEDS, UNLOGGED, Action, Role, action_name, action_of
 from kvnode.auth.scopes import Scope, in_no_scope, message_in_scope
-from kvnode.protocol import events
+from kvnode.protocol import causes, events
 from kvnode.protocol.backup.restores import BeginRestore
 from kvnode.protocol.eventtype import Occurrence
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.history import AskHistory
-from kvnode.protocol.messages import ClientRequest, Error, Failed, Message
+from kvnode.protocol.messages import ClientRequest, Failed, Message
 from kvnode.protocol.types import Millis
 
 ROUTINE = {
@@ -39,10 +40,6 @@ ROUTINE = {
     for role in Role
 }
 """Role -> the messages that it may send and that are not logged: those of nearly every request."""
-REVOKED = "this key is not in the node's list of identities"
-ASK_OPERATOR = (
-    "kvctl auth ls, on the machine that has the credentials directory, shows the roles and scopes"
-)
 OTHERS = "other attempts, which are not listed separately"
 
 
@@ -67,11 +64,15 @@ class Guard:
         """The least role that may do this."""
         return self._needs.get(action, Role.NODE)
 
-    def denial(self, who: Principal, action: Action) -> str:
+    def denial(self, who: Principal, action: Action) -> Failure:
         """Why this identity may not do this."""
         if who.scope is not None and who.role >= self.needed(action):
-            return f"{who.name} is limited to {who.scope}, and this {action_name(action)} is outside that scope"
-        return f"{who.name} has the role {who.role}, and {action_name(action)} needs {self.needed(action)}"
+            return causes.OUTSIDE_SCOPE(
+                identity=who.name, scope=who.scope, action=action_name(action)
+            )
+        return causes.ROLE_TOO_LOW(
+            identity=who.name, role=who.role, action=action_name(action), needed=self.needed(action)
+        )
 
     def permits(
         self,
@@ -86,10 +87,10 @@ class Guard:
         """
         least = self.needed(action)
         if who.role < least:
-            self.refuse("role", self.denial(who, action))
+            self.refuse("role", self.denial(who, action).sentence)
             return False
         if who.scope is not None and not within(who.scope):
-            self.refuse("scope", self.denial(who, action))
+            self.refuse("scope", self.denial(who, action).sentence)
             return False
         if least == Role.ADMIN and action not in UNLOGGED and action not in MONITORING:
             self._actions.append((who.name, f"{action_name(action)} {details}".rstrip()))
@@ -130,8 +131,8 @@ class Guard:
                 passed.append(_within_role(message, who.role))
                 continue
             if isinstance(message, ClientRequest):
-                why = REVOKED if who is None else self.denial(who, kind)
-                replies.append(Failed(message.rid, 0, Error.REFUSED, why, ASK_OPERATOR))
+                why = causes.KEY_REVOKED() if who is None else self.denial(who, kind)
+                replies.append(Failed.of(why, message.rid))
         return passed, replies
 
     def refuse(self, cause: str, text: str, times: int = 1) -> None:
@@ -255,7 +256,7 @@ class Login:
         """Why this connection may not send a command."""
         if self.identity is None:
             return "no identity"
-        return self._guard.denial(self.identity, (self._door, command))
+        return self._guard.denial(self.identity, (self._door, command)).sentence
 
     def refuse(self, cause: str, what: str) -> None:
         """Count and log a refusal of this client, who did `what`."""

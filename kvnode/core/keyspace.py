@@ -31,10 +31,11 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.modes import strong_value
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import as_read, held_of, with_register
-from kvnode.protocol.messages import Error, Failed, Get, Got, Put
+from kvnode.protocol import causes
+from kvnode.protocol.messages import Failed, Get, Got, Put
 from kvnode.protocol.redis.databases import split_key
 from kvnode.protocol.redis.pages import is_readable_while_locked
-from kvnode.protocol.requests import EVENTUAL_KEY, in_strong
+from kvnode.protocol.requests import in_strong
 from kvnode.protocol.types import EVENTUAL, Address, Millis, Record
 
 
@@ -64,10 +65,7 @@ class Keyspace:
                 self._refuse_put(client, ask)
         except Unreadable:
             # A guess would hide the register, or write beside it.
-            text = (
-                "this owner's copy of the key is damaged: whether it is a register cannot be told"
-            )
-            refuse(local, client, ask, Error.UNAVAILABLE, text, "kvctl explain KEY")
+            refuse(local, client, ask, causes.DAMAGED_MODE_UNKNOWN())
         return True
 
     def _show(self, client: Address, ask: Get, register: Record) -> None:
@@ -83,14 +81,8 @@ class Keyspace:
         local = self._local
         local.counters["refused_conflict"] += 1
         what = "delete KEY" if ask.value is None else "put KEY VALUE"
-        failed = Failed(
-            rid=ask.rid,
-            epoch=local.routes.epoch,
-            error=Error.CONFLICT,
-            message="this key belongs to mode strong, in which it was first written",
-            hint=f"kvctl {what} --mode strong",
-            maybe_applied=ask.retry,
-        )
+        failure = causes.STRONG_KEY(command=what)
+        failed = Failed.of(failure, ask.rid, local.routes.epoch, maybe_applied=ask.retry)
         local.outbox.ack(client, failed)  # the register may not be durable yet
 
     def to_strong(self, client: Address, ask: Get | Put, deadline: Millis) -> None:
@@ -102,8 +94,8 @@ class Keyspace:
         local = self._local
         if ask.follow and isinstance(ask, Put) and ask.function:
             match local.functions.blind_outcome(ask.function, ask.args, local.cluster_wall):
-                case Outcome(Problem(text)):
-                    return refuse(local, client, ask, Error.INVALID, text.removeprefix("ERR "))
+                case Outcome(Problem() as problem):
+                    return refuse(local, client, ask, problem.failure)
                 case Outcome(_, content) if content is not None:
                     value, ends, meta = content.value, content.expires_at, meta_of(content)
                     ask = replace(
@@ -111,13 +103,12 @@ class Keyspace:
                     )
         if ask.follow and not (isinstance(ask, Put) and ask.function):
             return self._again(client, replace(ask, mode=EVENTUAL, force=True), deadline)
-        return refuse(local, client, ask, Error.CONFLICT, EVENTUAL_KEY, _convert(ask.key))
+        return refuse(local, client, ask, causes.EVENTUAL_KEY().with_hint(_convert(ask.key)))
 
     def _again(self, client: Address, ask: Get | Put, deadline: Millis) -> None:
         local = self._local
         if deadline - local.now < 1:
-            text = "the deadline passed before the mode of the key was known"
-            return refuse(local, client, ask, Error.UNAVAILABLE, text, "kvctl status")
+            return refuse(local, client, ask, causes.MODE_TIMEOUT())
         local.counters["mode_followed"] += 1
         return self._begin(client, anew(ask, deadline - local.now, local.steady, local.wall))
 

@@ -57,9 +57,8 @@ from kvnode.core.topology.gate import GATED, OF_STRANGERS
 from kvnode.core.transactions.paged.backlogs import StreamBacklogs
 from kvnode.core.transfer.wiring import Transfers
 from kvnode.core.values.hashtree import span_of
-from kvnode.protocol import events
+from kvnode.protocol import causes, events
 from kvnode.protocol import messages as m
-from kvnode.protocol.backup.restores import UNFINISHED
 from kvnode.protocol.history import Probe, ProbeReply
 from kvnode.protocol.ring import Member, Partition, Ring
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
@@ -438,16 +437,8 @@ class Node:
         local = self._local
         self._judge.drop_for_bug(sender, type(message).__name__, why)
         if not isinstance(sender, str):
-            text = f"{local.me} could not serve this, for a bug in kvnode"
             rid = getattr(message, "rid", 0)
-            failed = m.Failed(
-                rid=rid,
-                epoch=local.routes.epoch,
-                error=m.Error.INDETERMINATE,
-                message=text,
-                hint="kvctl check",
-                maybe_applied=True,
-            )
+            failed = m.Failed.of(causes.BUG(), rid, local.routes.epoch, maybe_applied=True)
             local.outbox.send(sender, failed)
 
     def lost(self, peer: NodeId) -> None:
@@ -630,6 +621,7 @@ class Node:
             if roots
             else []
         )
+        refusal = causes.RESTORE_UNFINISHED() if standing.restoring else standing.refusal
         return msgspec.structs.replace(
             report,
             counters=report.counters | self._notifications.counts() | self._local.memory.counts(),
@@ -655,7 +647,8 @@ class Node:
             unsupported=self._local.unsupported.views(),
             faults=self.fault_desk.faults,
             writable=report.writable and not standing.restoring,
-            problem=UNFINISHED if standing.restoring else standing.refusal or report.problem,
+            problem=refusal.sentence if refusal else report.problem,
+            cause=refusal.cause if refusal else "",
             roots=tuple(m.RootHash(p, tree.hash(span_of(p, routes.ring.q))) for p in owned),
         )
 

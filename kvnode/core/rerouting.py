@@ -23,6 +23,7 @@ from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.state.routes import Routes
+from kvnode.protocol import causes
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import Address, NodeId
 
@@ -105,11 +106,9 @@ class Rerouting:
         second time: its sender is told that the owners have changed.
         """
         if not ask.timeout_ms:  # this node or its disk stood still: a put would come too late now
-            text = "the deadline passed while the owners changed"
+            failure = causes.RING_CHANGE_TIMEOUT()
             maybe = isinstance(ask, m.Put)
-            failed = m.Failed(
-                ask.rid, self._local.routes.epoch, m.Error.INDETERMINATE, text, maybe_applied=maybe
-            )
+            failed = m.Failed.of(failure, ask.rid, self._local.routes.epoch, maybe_applied=maybe)
             return self._local.outbox.send(client, failed)
         if isinstance(ask, m.Get | m.Put) and ask.forwarded:
             partition = self._local.routes.partition(ask.key)

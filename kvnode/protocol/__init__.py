@@ -17,6 +17,9 @@ backup/          snapshots of nodes, and the blocks of a restore
 events.py        every event, declared once; `eventtype.py` says what a declaration is
 faults.py        faults that someone orders inside a node
 wire.py          base and fields that all messages share, and the errors
+causes.py        every cause for which a request fails; `failures.py` has their types
+refusals.py      every reason for which a member refuses another
+legacy/          the sentences by which older releases decide
 rules.py         what each message declares: role, epoch rule, validation
 codec.py         frames: messages to bytes and back
 crc.py           the checksum of registers and of the log

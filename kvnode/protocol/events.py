@@ -500,13 +500,13 @@ FAULT_EXPIRED = _declare("fault_expired", "fault", INFO, "{id} {fault} is over")
 # ---- only in the log: before the node serves, as it stops, or too frequent to keep -------------
 
 BOOTSTRAP_WAITS = _declare(
-    "bootstrap_waits", "founding", WARNING, "the cluster is not bootstrapped yet: this node {state}"
+    "bootstrap_waits", "founding", WARNING, "the cluster is not bootstrapped yet: this is {state}"
 )
 BOOTSTRAP_FLAGS_DIFFER = _declare(
     "bootstrap_flags_differ",
     "founding",
     ERROR,
-    "the cluster cannot be bootstrapped: this node {state}",
+    "the cluster cannot be bootstrapped: this is {state}",
 )
 BOOTSTRAP_OTHER_CLUSTER = _declare(
     "bootstrap_other_cluster",

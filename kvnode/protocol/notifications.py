@@ -13,6 +13,8 @@ from typing import Annotated, NamedTuple, TypeAlias
 from msgspec import Meta, Struct
 
 from kvnode import config
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.redis.databases import Database
 from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.types import WireKey
@@ -64,12 +66,12 @@ def size_of(messages: Iterable[Publication]) -> int:
     return sum(message.size for message in messages)
 
 
-def total_size_problem(size: int) -> str:
-    """Why one transaction or script may not publish so much; empty if it may."""
+def total_size_problem(size: int) -> Failure | None:
+    """Why one transaction or script may not publish so much; None if it may."""
     limit = config.PUBLISHED_TOGETHER_BYTES_MAX
     if size <= limit:
-        return ""
-    return f"the messages of a transaction or script have {size} bytes; the limit is {limit}"
+        return None
+    return causes.MESSAGES_TOO_LARGE(size=size, limit=limit)
 
 
 # ---- between members ---------------------------------------------------------------------------

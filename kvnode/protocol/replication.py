@@ -18,19 +18,6 @@ from kvnode.protocol.rules import Checks, EpochRule, Role, Rules
 from kvnode.protocol.types import NodeId, WireKey
 from kvnode.protocol.wire import Blob, Count, Digest, Rid, Text, Tombstones, Wire
 
-UNREADABLE = "unreadable"
-"""Reason of a refusal: the copy here is damaged."""
-RECOVERING = "recovering"
-"""Reason of a refusal: the copy here may lack writes that this node once acknowledged."""
-STRONG_KEY = "the key has mode strong"
-"""Reason of a refusal: the write follows the mode of its key, and is to be made in the register."""
-STALE_EPOCH = "the sender lacks a later ring"
-"""Reason of a refusal: the owners of the key have changed since."""
-BUSY = "busy"
-"""Reason of a refusal: another exchange of the partition is under way here. It may be asked again
-in a moment."""
-
-
 FETCHING_PROTOCOL = 7
 """The member protocol from which a `ReadBatch` may have keys that its sender does not own."""
 READ_COLUMN = Meta(max_length=config.READ_BATCH_KEYS_MAX)
@@ -177,6 +164,7 @@ class ReplicaRefused(Wire, frozen=True, tag=45):
 
     rid: Rid
     reason: Text
+    """A code of `refusals.py`."""
 
 
 Records: TypeAlias = Annotated[list[Blob], COLUMN]

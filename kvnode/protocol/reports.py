@@ -9,11 +9,13 @@ from __future__ import annotations
 from typing import Annotated
 
 from msgspec import Meta, Struct
+from msgspec.structs import force_setattr
 
 from kvnode import config
 from kvnode.protocol.annotations import Annotations
 from kvnode.protocol.caches import CacheView
 from kvnode.protocol.faults import Fault
+from kvnode.protocol.legacy.failures import cause_of
 from kvnode.protocol.types import NodeId
 from kvnode.protocol.wire import Digest, Text
 
@@ -354,6 +356,12 @@ class NodeReport(Struct, frozen=True, array_like=True, gc=False):
     """Null if this node, or the one that passed the report on, is older than 0.5.0."""
     caches: tuple[CacheView, ...] = ()
     unsupported: tuple[UnsupportedView, ...] = ()
+    cause: Text = ""
+    """The cause of `problem`, if the node refuses clients (`causes.py`)."""
+
+    def __post_init__(self) -> None:
+        if self.problem and not self.cause:
+            force_setattr(self, "cause", cause_of(self.problem))
 
     @property
     def live_rows(self) -> int:

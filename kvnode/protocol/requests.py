@@ -11,15 +11,17 @@ from enum import IntEnum
 from typing import Annotated, Any, TypeAlias, final
 
 from msgspec import Meta, Struct
-from msgspec.structs import replace
+from msgspec.structs import force_setattr, replace
 
 from kvnode import config
 from kvnode.protocol.activity import ActivityReport, AskActivity, AskHotKeys
 from kvnode.protocol.annotations import Annotate, LockScaling
 from kvnode.protocol.backup.restores import RestoreRequest, RestoreState
 from kvnode.protocol.backup.snapshots import SnapshotReply, SnapshotRequest
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.faults import FaultList, HealFault, ListFaults, SetFault
 from kvnode.protocol.history import AskHistory, HistoryRows
+from kvnode.protocol.legacy.failures import cause_of
 from kvnode.protocol.notifications import KeysChanged, WatchKeys
 from kvnode.protocol.queues import AskQueues, QueueReport
 from kvnode.protocol.redis.databases import Database
@@ -42,18 +44,6 @@ from kvnode.protocol.types import (
 )
 from kvnode.protocol.wire import Blob, Condition, Count, Error, Rid, Text, Token, Wire
 
-AFTER_DEADLINE = "it came after its deadline, by this node's clock"
-"""A refusal after which a client that still has time reads the node's clock again."""
-EVENTUAL_KEY = "the key has mode eventual, and this needs mode strong"
-"""The message of the refusal that `kvctl convert` ends."""
-NO_MEMORY = "other large requests use this node's memory (request_memory_bytes). Nothing was done: try again"
-TOO_BUSY = "there is too much to do here for this request"
-"""The message of a refusal for overload, after which a read of several keys asks again."""
-STOPPING = "the node is stopping: ask another one"
-"""The message of the refusal after which a forwarder asks the next owner."""
-MAYBE_MADE_IN_EVENTUAL = "another attempt may have made this write before the key became strong"
-LATE_FOR_STRONG = "the key has mode strong, and another attempt may have been made in mode eventual"
-"""The message of the refusal after which a sender that still waits sends its write `to_register`."""
 HEDGING_PROTOCOL = 5
 """The member protocol that knows hedged writes, second rounds, announced stops and the quorum `local`."""
 FENCING_PROTOCOL = 6
@@ -391,9 +381,7 @@ class StageChange(Wire, frozen=True, tag=16):
 
 
 REGROUP_PROTOCOL = 5
-REGROUP_TOO_EARLY = "regrouping needs version 0.5.0 or later on all nodes"
 PLACEMENT_PROTOCOL = 7
-PLACEMENT_TOO_EARLY = "a change of the placement needs version 0.7.0 or later on all nodes"
 
 
 class StageRegroup(Wire, frozen=True, tag=190):
@@ -598,6 +586,7 @@ class Failed(Wire, frozen=True, tag=23):
     epoch: int
     error: Error
     message: Text
+    """The sentence that older releases read. Decide by `cause`, and show `sentence`."""
     hint: Text = ""
     maybe_applied: bool = False
     acked: int = 0
@@ -607,6 +596,45 @@ class Failed(Wire, frozen=True, tag=23):
     """Whether the node has just restarted, and still waits for its peers."""
     final: bool = False
     """For a conflict: whether no attempt at this write has changed the register, and none can."""
+    cause: Text = ""
+    """A name of `causes.py`. Empty if an older node has sent a sentence that nobody decides by."""
+    plain: Text = ""
+    """The sentence for people, where `message` is a frozen one that differs from it."""
+
+    def __post_init__(self) -> None:
+        if not self.cause:
+            force_setattr(self, "cause", cause_of(self.message))
+
+    @classmethod
+    def of(cls, failure: Failure, rid: int = 0, epoch: int = 0, **outcome: Any) -> Failed:
+        """The reply for a failure. `outcome` has further fields, such as `maybe_applied`."""
+        return cls(
+            rid=rid,
+            epoch=epoch,
+            error=failure.error,
+            message=failure.frozen or failure.sentence,
+            hint=failure.hint,
+            cause=failure.cause,
+            plain=failure.sentence if failure.frozen else "",
+            **outcome,
+        )
+
+    @property
+    def sentence(self) -> str:
+        """What people are told."""
+        return self.plain or self.message
+
+    @property
+    def failure(self) -> Failure:
+        """The failure alone, without the request and what became of it."""
+        frozen = self.message if self.plain else ""
+        return Failure(
+            cause=self.cause,
+            error=self.error,
+            sentence=self.sentence,
+            hint=self.hint,
+            frozen=frozen,
+        )
 
 
 class Row(Struct, frozen=True, array_like=True, gc=False):
@@ -873,8 +901,3 @@ def to_register(put: Put, *, maybe_applied: bool) -> Get | Put:
 def wants_local(ask: Get | Put) -> bool:
     """Whether a request names the quorum `local`."""
     return (ask.w if isinstance(ask, Put) else ask.r) == LOCAL
-
-
-def no_local_owner(rack: str) -> str:
-    """Why the quorum `local` is refused."""
-    return f"the quorum local cannot be met: no owner of this key is in rack {rack!r}"

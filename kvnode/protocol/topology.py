@@ -259,8 +259,6 @@ class VotesKnown(Wire, frozen=True, tag=88):
 # ---- moving partitions -----------------------------------------------------------------------
 
 
-LOST_VOTES = "its registers were lost, and are not here again"
-"""A reason with which a source refuses."""
 KeyCursor = Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)]
 
 

@@ -14,6 +14,8 @@ from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.notifications import Publication
 from kvnode.protocol.redis.databases import Database
 from kvnode.protocol.rules import EpochRule, Role, Rules
@@ -44,14 +46,6 @@ SWAP = b"kv:swap"
 CLIENT_READS = frozenset((b"GET", b"kv:version", b"kv:read", b"kv:part", b"kv:window", b"kv:queue"))
 """The functions by which native clients read."""
 
-KEYS_IN_USE = "other clients kept using the keys of this transaction"
-KEYS_CHANGING = "other clients kept writing these keys"
-KEY_LOCKED = "transactions kept this key locked until the deadline passed"
-CONTENDED = (KEYS_IN_USE, KEYS_CHANGING, KEY_LOCKED)
-"""The messages of requests that have failed because of other requests."""
-
-TOO_LARGE_TRANSACTION = "the transaction has"
-"""How the error begins for too many keys or commands."""
 
 SCRIPT = b"EVAL"
 """The function of a step that is a Lua script (`fronts/redis/scripts`). Without keys, its key is empty."""
@@ -144,16 +138,16 @@ def only_reads(transaction: Transact) -> bool:
     return all(step.function in CLIENT_READS for step in transaction.steps)
 
 
-def transaction_problem(keys: list[bytes], steps: int) -> str:
-    """Why a transaction is too large, as a sentence; empty if it is not."""
+def transaction_problem(keys: list[bytes], steps: int) -> Failure | None:
+    """Why a transaction is too large; None if it is not."""
     for what, count, most in (
         ("keys", len(keys), config.TRANSACTION_KEYS_MAX),
         ("bytes of keys", sum(map(len, keys)), config.TRANSACTION_KEY_BYTES_MAX),
         ("commands", steps, config.TRANSACTION_STEPS_MAX),
     ):
         if count > most:
-            return f"{TOO_LARGE_TRANSACTION} {count} {what}; the limit is {most}"
-    return ""
+            return causes.TRANSACTION_TOO_LARGE(count=count, what=what, limit=most)
+    return None
 
 
 FORWARDING_PROTOCOL = 6

@@ -163,9 +163,9 @@ def _flush_outcome(deleted: int, error: str) -> AuditOutcome:
 def _outcome(kind: type, reply: object) -> AuditOutcome:
     match reply:
         case m.Failed(maybe_applied=True):
-            return AuditOutcome(f"outcome unknown: {reply.message}")
+            return AuditOutcome(f"outcome unknown: {reply.sentence}")
         case m.Failed():
-            return AuditOutcome(f"refused: {reply.message}", harmless=True)
+            return AuditOutcome(f"refused: {reply.sentence}", harmless=True)
         case m.Done() if kind is m.DropHints:
             return AuditOutcome(f"{reply.count:,} dropped", harmless=not reply.count, done=True)
         case TableReply() if reply.status >= 500:

@@ -32,7 +32,7 @@ from kvnode.core.placement.founding import (
 from kvnode.core.placement.soundness import member_problem, ring_problem
 from kvnode.net.dialer import Dialer, new_dealer
 from kvnode.net.resolver import Resolver
-from kvnode.protocol import events
+from kvnode.protocol import causes, events
 from kvnode.protocol.codec import (
     CLIENT,
     PROTOCOL_VERSION,
@@ -41,7 +41,8 @@ from kvnode.protocol.codec import (
     encode_batches,
     encode_greeting,
 )
-from kvnode.protocol.messages import Error, Failed, Founder, Hello, Message, Welcome
+from kvnode.protocol.failures import Failure
+from kvnode.protocol.messages import Failed, Founder, Hello, Message, Welcome
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import Address, NodeId
 from kvnode.shell.log import log_occurrence
@@ -172,11 +173,9 @@ class Founding:
     def _hear(self, sender: Address | None, messages: list[Message], now: float) -> None:
         """Take what a founder or a client says. `sender` is None for an answer."""
         if isinstance(sender, bytes):
-            who = f"{self._mine.member.id}, a founder that {self._state(now)}"[
-                : config.TEXT_CHARS_MAX
-            ]
+            who = self._state(now)
             rids = (getattr(ask, "rid", 0) for ask in messages)
-            self._transport.send([(sender, [Failed(rid, 0, Error.REFUSED, who) for rid in rids])])
+            self._transport.send([(sender, [Failed.of(who, rid) for rid in rids])])
             return
         for theirs in messages:
             if not isinstance(theirs, Founder) or member_problem(theirs.member):
@@ -197,13 +196,16 @@ class Founding:
         since = now - config.FOUNDER_LAPSE_MS / 1000
         return [n for n in self._others if n not in self._agreed or self._agreed[n][1] < since]
 
-    def _state(self, now: float) -> str:
-        """What this founder waits for, as a predicate."""
+    def _state(self, now: float) -> Failure:
+        """What this bootstrap node waits for."""
+        me = self._mine.member.id
         since = now - config.FOUNDER_LAPSE_MS / 1000
         self._differing = {n: told for n, told in self._differing.items() if told[1] >= since}
         if self._differing:
-            return f"finds other flags: {'; '.join(text for _, (text, _) in sorted(self._differing.items()))}"
-        return f"waits for {', '.join(self._missing(now)) or 'the first ring'}"
+            differences = "; ".join(text for _, (text, _) in sorted(self._differing.items()))
+            return causes.BOOTSTRAP_MISMATCH(node=me, differences=differences)
+        missing = ", ".join(self._missing(now)) or "the first ring"
+        return causes.BOOTSTRAP_WAITING(node=me, missing=missing)
 
     def _made(self, now: float) -> Ring | None:
         """The ring of a new cluster, if this node is the one to make it, and all agree."""
@@ -249,6 +251,6 @@ class Founding:
         state = self._state(now)
         if self._differing or now - self._began > config.FOUNDER_LAPSE_MS / 1000:
             obstacle = events.BOOTSTRAP_FLAGS_DIFFER if self._differing else events.BOOTSTRAP_WAITS
-            strangers.warn(obstacle(state=state), now)
+            strangers.warn(obstacle(state=state.sentence), now)
         while strangers.warnings:
             log_occurrence(self._log, strangers.warnings.pop(0), kind="founding")

@@ -32,6 +32,7 @@ from kvnode.core.topology.negotiation import Negotiation
 from kvnode.core.topology.speakers import TO_CALLERS, Speakers
 from kvnode.net.dialer import Dialer, new_dealer, tune
 from kvnode.net.resolver import Resolver, look_up
+from kvnode.protocol import causes
 from kvnode.protocol.activity import ClientLabel
 from kvnode.protocol.codec import (
     MEMBER_PROTOCOL,
@@ -50,7 +51,7 @@ from kvnode.protocol.events import (
     PEER_MISDIRECTED,
 )
 from kvnode.protocol.eventtype import Occurrence
-from kvnode.protocol.messages import CONTROL, Error, Failed, Hello, Message, Put, RingTold
+from kvnode.protocol.messages import CONTROL, Failed, Hello, Message, Put, RingTold
 from kvnode.protocol.names import dialable
 from kvnode.protocol.reports import Stranger
 from kvnode.protocol.ring import Member, Ring
@@ -233,7 +234,7 @@ class Transport:
                 if greeting.name == peer and not greeting.cluster_id:
                     self._offer_ring(peer)
                 elif greeting.name != peer or not right:
-                    stranger = Stranger(peer, dialer.resolver.address, first.message)
+                    stranger = Stranger(peer, dialer.resolver.address, first.sentence)
                     self.strangers.found(stranger, now)
             elif not self._speakers.misdirected(greeting):
                 allowed = [message for message in messages if type(message) in TO_CALLERS]
@@ -390,13 +391,13 @@ class Transport:
         for the ring, which is how it learns that members have changed.
         """
         ring = self._speakers.ring
-        who = f"{self._me} of cluster {ring.label}"
+        who = causes.WRONG_NODE(node=self._me, cluster=ring.label)
         ours = greeting.cluster_id == ring.cluster_id
         if greeting.role == NODE:
             if not ring.cluster_id and self._take_offer(messages):
                 return None
             offer = [RingTold(ring)] if ring.cluster_id and not greeting.cluster_id else []
-            self._send_back(connection, [Failed(0, 0, Error.REFUSED, who), *offer])
+            self._send_back(connection, [Failed.of(who), *offer])
             if greeting.cluster_id and ring.cluster_id:
                 self.strangers.warn(_misdirection(greeting, ring), time.monotonic())
             return self._drop("foreign")
@@ -406,7 +407,7 @@ class Transport:
             rids = (
                 getattr(ask, "rid", 0) for ask in messages if not ours or type(ask) is not Hello
             )
-            self._send_client(connection, [Failed(rid, epoch, Error.REFUSED, who) for rid in rids])
+            self._send_client(connection, [Failed.of(who, rid, epoch) for rid in rids])
             self._drop("foreign")
         return (connection, hellos) if hellos else None
 

@@ -16,6 +16,7 @@ from kvnode.fronts.memcached.meta import META
 from kvnode.fronts.protocols import COMMAND_ROLES
 from kvnode.fronts.redis.commands import PARENTS, SPECS
 from kvnode.fronts.redis.connection import RedisConnection
+from kvnode.protocol import causes
 from kvnode.protocol import messages as m
 from kvnode.protocol.backup.restores import BeginRestore, EndRestore, RestoreBlock, RestoreProgress
 from kvnode.protocol.backup.snapshots import OpenSnapshot, ReadSnapshot, ReleaseSnapshot
@@ -46,7 +47,9 @@ def test_a_reader_may_get_and_is_told_why_it_may_not_put() -> None:
     passed, (refusal,) = guard.screen(USERS[Role.READ], [GET, PUT])
     assert passed == [GET]
     assert (refusal.rid, refusal.error, refusal.maybe_applied) == (2, m.Error.REFUSED, False)
-    assert refusal.message == "read-user has the role read, and Put needs write"
+    assert refusal.failure == causes.ROLE_TOO_LOW(
+        identity="read-user", role="read", action="Put", needed="write"
+    )
     assert guard.counters == {"denied_role": 1}
     assert guard.take_events(0) == [ACCESS_REFUSED(reason=refusal.message)]
 
@@ -60,7 +63,7 @@ def test_only_an_admin_takes_a_step_of_a_backup_or_a_restore(step) -> None:
     assert guard.take_events(0) == []
     for role in (Role.READ, Role.WRITE):
         passed, (refusal,) = guard.screen(USERS[role], [step])
-        assert not passed and refusal.message.endswith("needs admin")
+        assert not passed and refusal.cause == causes.ROLE_TOO_LOW and "admin" in refusal.sentence
 
 
 def test_no_event_shows_the_number_of_a_backup_or_a_restore() -> None:
@@ -275,7 +278,7 @@ def test_a_memcached_user_is_refused_exactly_what_is_above_its_role(role: Role) 
         connection = memcached_as(role)
         connection.receive(line + b"\r\n")
         due = connection.take()
-        refused = b"has the role" in due.output and not due.questions
+        refused = causes.ROLE_TOO_LOW.appears_in(due.output) and not due.questions
         assert refused == (needed((MEMCACHED, name)) > role), line
 
 

@@ -8,7 +8,8 @@ from kvctl.client.errors import Refused
 from kvctl.facts.autoscale import LoadMeter
 from kvnode import config
 from kvnode.core.operations.restore import Restorer
-from kvnode.protocol.backup.restores import UNFINISHED, BeginRestore, EndRestore
+from kvnode.protocol import causes, refusals
+from kvnode.protocol.backup.restores import BeginRestore, EndRestore
 from kvnode.protocol.messages import ChangeKind, Committed, Failed, Get, Put, Scan
 from kvnode.protocol.types import DEFAULT, EVENTUAL, QUORUM, STRONG
 from kvnode.sim.world.world import World
@@ -49,7 +50,7 @@ def assert_refuses(world: World, node: str) -> None:
             Put(2, entry.key, b"x", 1, EVENTUAL, 2_000),
         ):
             assert isinstance(world.ask(node, request), Failed)
-    assert UNFINISHED in str(ask(world, node, "INCR k18")[0])
+    assert causes.RESTORE_UNFINISHED.appears_in(ask(world, node, "INCR k18")[0])
 
 
 def assert_finishes(world: World, node: str) -> None:
@@ -125,7 +126,7 @@ def test_a_join_waits_for_the_end() -> None:
 
     reply = world.reshape("n1", (ChangeKind.JOIN, "n4", ""))
 
-    assert isinstance(reply, Failed) and "no node can join now" in reply.message
+    assert isinstance(reply, Failed) and reply.cause == causes.JOIN_DURING_RESTORE
     assert_finishes(world, "n1")
     assert isinstance(world.reshape("n1"), Committed)
 
@@ -204,4 +205,4 @@ def test_the_get_of_a_coordinator_with_a_damaged_copy_is_refused_and_its_repair_
     owner.local.standing.restoring = True
     questions = to(N2, coordinator.hear(CLIENT, get(b"k")))
     answers = to(N2, owner.say(N2, *questions))
-    assert sorted(getattr(answer, "reason", "") for answer in answers) == ["", UNFINISHED]
+    assert sorted(getattr(answer, "reason", "") for answer in answers) == ["", refusals.RESTORING]

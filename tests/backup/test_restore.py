@@ -14,6 +14,7 @@ from kvctl.client.errors import Invalid, Refused, Unavailable
 from kvctl.scenarios.tools import file_of
 from kvnode import config
 from kvnode.config import Settings
+from kvnode.protocol import causes
 from kvnode.protocol.backup.restores import (
     BackupEntry,
     BeginRestore,
@@ -202,7 +203,7 @@ def test_a_write_from_before_a_restore_is_not_made_again_after_it(written, resta
     again = world.ask("n2", replace(put, rid=2, retry=True))
 
     assert ask(world, "n1", "GET k04") == [b"5"]
-    assert again.error == Error.INDETERMINATE and "restored" in again.message
+    assert again.error == Error.INDETERMINATE and again.cause == causes.RESTORED_MEANWHILE
     assert isinstance(world.ask("n2", replace(named(), rid=3, retry=True)), Written)
 
 

@@ -10,7 +10,6 @@ from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.registers.effect import effect_of
 from kvnode.core.state.floors import FLOOR
 from kvnode.core.state.modes import strong_here
-from kvnode.core.state.room import DISK_FULL
 from kvnode.core.state.routes import Routes
 from kvnode.core.values.consensus import (
     Register,
@@ -22,7 +21,7 @@ from kvnode.core.values.consensus import (
 )
 from kvnode.protocol import messages as m
 from kvnode.protocol.consensus import KeyVote, Verdict
-from kvnode.protocol.replication import STALE_EPOCH
+from kvnode.protocol.refusals import DISK_FULL, STALE_EPOCH
 from kvnode.protocol.ring import Move, Partition
 from kvnode.protocol.types import EVENTUAL, NO_BALLOT, STRONG, Ballot
 from tests.harness.core.hand import (

@@ -14,6 +14,7 @@ from kvnode import config
 from kvnode.core.placement.plan import plan_of
 from kvnode.core.placement.soundness import ring_problem, successor_problem
 from kvnode.core.placement.transitions import cancelled, departed, flipped
+from kvnode.protocol import causes
 from kvnode.protocol import messages as m
 from kvnode.protocol.events import RING_BUFFER_FULL
 from kvnode.protocol.ring import Member, Ring
@@ -230,7 +231,7 @@ def test_a_clock_that_jumps_a_year_dates_nothing(world: World) -> None:
     world.wall_skew("n1", 365 * 86_400_000)
     for mode in ("strong", "eventual", "quorum"):
         refused = world.wait(world.put(mode, "v", "n1", mode=mode)).failed
-        assert "ahead of its peers" in refused.message
+        assert refused.cause == causes.CLOCK_WRONG and "ahead of" in refused.sentence
     world.wall_skew("n1", 0)
     assert world.wait(world.put("k", "v", "n1", mode="strong")).written
 
@@ -427,7 +428,7 @@ def test_a_bug_in_a_mechanism_costs_one_message_and_its_client_is_told(
         patch.setattr(hand.node._reader, "on_get", broken)
         failed = one(CLIENT, hand.say(CLIENT, get()), m.Failed)
     assert failed.maybe_applied
-    assert "bug" in failed.message
+    assert failed.cause == causes.BUG
     assert to(CLIENT, hand.say(CLIENT, put(w=1)))
     (told,) = report_of(hand).nonsense
     assert "Get: a bug in kvnode, KeyError" in told.what

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from kvnode import __version__, config
 from kvnode.core.requests.rules import patience_ms
 from kvnode.protocol import messages as m
+from kvnode.protocol import refusals
 from kvnode.protocol.transactions import HOLD
 from kvnode.protocol.types import AUTHOR_BIT, QUORUM, STRONG, NodeId, Version
 from tests.harness.core.coordinating import FIVE, KEY, NEW, OLD, foreign, stranger
@@ -423,7 +424,7 @@ def test_a_replica_refuses_what_is_late_foreign_or_malformed() -> None:
     )
     for bad, why in (
         (order(OLD, key=own, ms=-1), "deadline"),
-        (order(OLD, key=key), "not an owner"),
+        (order(OLD, key=key), refusals.NOT_OWNER),
         (order(record=b"\xc1", key=own), "malformed"),
     ):
         assert why in one(N2, hand.say(N2, bad), m.ReplicaRefused).reason

@@ -9,10 +9,11 @@ import pytest
 from kvnode import config
 from kvnode.auth.roles import MEMCACHED, Role
 from kvnode.core.functions import Problem
-from kvnode.fronts.common.asking import NEEDS_CONVERSION, Run
+from kvnode.fronts.common.asking import Run
 from kvnode.fronts.memcached.binary import OPCODES
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.memcached.packets import Packets, ResponseStatus
+from kvnode.protocol import causes
 from tests.harness.fronts.logins import memcached_as, needed
 from tests.harness.fronts.one_dict import OneDict
 from tests.harness.fronts.packets import (
@@ -69,7 +70,7 @@ def test_an_error_of_the_node_is_told_also_for_a_quiet_command(problem: str, sta
 def test_a_key_of_mode_eventual_can_be_set() -> None:
     connection = MemcachedConnection(1)
     connection.receive(store("set", b"a", b"1"))
-    connection.answer(connection.take().questions[0][0], Problem(NEEDS_CONVERSION))
+    connection.answer(connection.take().questions[0][0], Problem.of(causes.EVENTUAL_KEY()))
     assert connection.take().questions == [(1, Run(b"a", b"mc:set", (b"1", b"0", b"0", b"")))]
 
 

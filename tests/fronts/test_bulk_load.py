@@ -13,6 +13,7 @@ from kvctl.operate import pageorder
 from kvctl.operate.partprogress import observing_parts
 from kvctl.operate.parts import PartSpool
 from kvnode.fronts.common.asking import Run
+from kvnode.protocol import causes
 from kvnode.protocol.redis.kinds import SET, ZSET, by_score, joined, pack_collection
 from kvnode.protocol.redis.pages import NAME_TREE, SCORE_TREE
 from kvnode.protocol.types import HASH
@@ -63,12 +64,12 @@ def test_sorted_parts_give_the_same_collection_with_few_writes(kind, bulk_loads,
 def test_a_sorted_set_is_not_used_before_both_trees_agree() -> None:
     store = Store(600)
     append(store, ZSET, {b"a": 1.0, b"b": 2.0}, NAME_TREE)
-    assert "not in the order" in str(append(store, ZSET, {b"b": 3.0}, NAME_TREE))
+    assert causes.SET_PARTS_OUT_OF_ORDER.appears_in(append(store, ZSET, {b"b": 3.0}, NAME_TREE))
     append(store, ZSET, {b"a": 1.0}, SCORE_TREE)
     for line in ("ZRANGE copy 0 -1", "ZREM copy b", "ZADD copy 3 c", "ZPOPMAX copy"):
-        assert "unfinished copy" in str(store(*line.split())), line
-    assert "not in the order" in str(append(store, ZSET, {b"a": 1.0}, SCORE_TREE))
+        assert causes.COPY_UNFINISHED.appears_in(store(*line.split())), line
+    assert causes.SET_PARTS_OUT_OF_ORDER.appears_in(append(store, ZSET, {b"a": 1.0}, SCORE_TREE))
     for wrong in ({b"b": 3.0}, {b"c": 2.0}, {b"b": 2.0, b"c": 3.0}):
-        assert "other members" in str(append(store, ZSET, wrong, SCORE_TREE))
+        assert causes.SET_PARTS_DIFFER.appears_in(append(store, ZSET, wrong, SCORE_TREE))
     append(store, ZSET, {b"b": 2.0}, SCORE_TREE)
     assert store("ZRANGE", "copy", 0, -1) == [b"a", b"b"]

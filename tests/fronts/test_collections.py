@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.fronts.redis.functions.numbers import double, double_text
 from kvnode.fronts.redis.table import TOP
+from kvnode.protocol import causes
 from kvnode.protocol.limits import meta_problem
 from kvnode.protocol.redis.kinds import LIST, SET, ZSET, pack_collection
 from tests.harness.fronts.one_dict import OneDict
@@ -85,7 +86,7 @@ def test_every_printed_score_is_read_back(score) -> None:
     ],
 )
 def test_a_value_that_no_command_could_have_made_is_not_stored(kind, items) -> None:
-    assert meta_problem(pack_collection(items), kind).startswith("the value is not a ")
+    assert meta_problem(pack_collection(items), kind).cause == causes.MALFORMED_COLLECTION
 
 
 # ---- beside Redis ------------------------------------------------------------------------------

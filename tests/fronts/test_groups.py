@@ -15,6 +15,7 @@ from kvnode.core.functions import Problem
 from kvnode.core.functions.content import OK
 from kvnode.core.functions.paged import groups
 from kvnode.fronts.common.asking import Run
+from kvnode.protocol import causes
 from kvnode.protocol.redis.kinds import STREAM, unpack_collection
 from kvnode.protocol.redis.pages import FIRST_PART, GROUPS_MARK
 from kvnode.protocol.redis.streams import StreamPart
@@ -96,7 +97,7 @@ def test_a_copy_skips_no_entry_that_is_delivered_meanwhile(store, monkeypatch) -
 
 def test_an_older_reader_gets_the_entries_and_then_an_error(store) -> None:
     *read, error = parts(store, b"")
-    assert "upgrade kvctl" in str(error)
+    assert causes.GROUPS_NEED_NEWER_KVCTL.appears_in(error)
     for name in ("g", "idle"):
         store("XGROUP", "DESTROY", "a", name)
     assert list(parts(store, b"")) == read == [StreamPart(*part[:2]) for part in read]
@@ -196,8 +197,8 @@ def test_a_name_that_is_too_long_or_has_the_hash_of_another_is_refused(store, mo
     before, real = described(store, "a"), groups.handle_of
     monkeypatch.setattr(groups, "handle_of", lambda name: real(name.lower()))
     assert "max_pair_bytes" in store("XGROUP", "CREATECONSUMER", "a", "g", "x" * 10_001)
-    assert "hash of another" in store("XGROUP", "DELCONSUMER", "a", "g", "ANN")
-    assert "hash of another" in store("XGROUP", "DESTROY", "a", "G")
+    assert causes.NAME_COLLISION.appears_in(store("XGROUP", "DELCONSUMER", "a", "g", "ANN"))
+    assert causes.NAME_COLLISION.appears_in(store("XGROUP", "DESTROY", "a", "G"))
     assert described(store, "a") == before
 
 

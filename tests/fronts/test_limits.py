@@ -4,6 +4,7 @@ import pytest
 
 from kvnode import config
 from kvnode.config import Settings
+from kvnode.protocol import causes
 from kvnode.sim.judge.redis import ErrorReply
 from tests.harness.sim.doors import Client, started
 
@@ -22,7 +23,7 @@ REFUSED = {
     "SETBIT text 90000000 1": "bit offset",
     "RPUSH long " + "x" * 11_000: "exceeds maximum",
     "PUBLISH " + "c" * 2_000 + " m": "the limit is",
-    "BLPOP " + "k" * 2_000 + " 0": "1024 bytes",
+    "BLPOP " + "k" * 2_000 + " 0": str(causes.BAD_KEY_LENGTH(limit=1024, size=2000)),
 }
 CALL = "redis.call('incr', 'n') local r = redis.%s(unpack(ARGV)) return 7"
 
@@ -69,7 +70,11 @@ def test_every_refusal_of_ours_fails_its_transaction(client):
 
 
 def test_it_fails_a_script_unless_that_catches_it(client):
-    gaps = {"KEYS *": "not allowed", "PFADD a b": "Unknown", "GET ''": "a key has"}
+    gaps = {
+        "KEYS *": "not allowed",
+        "PFADD a b": "Unknown",
+        "GET ''": str(causes.BAD_KEY_LENGTH(limit=1024, size=0)),
+    }
     for line, error in (REFUSED | gaps).items():
         assert error in error_in(client.ask(f'EVAL "{CALL % "call"}" 0 {line}')), short(line)
         assert client.ask("GET n") is None, short(line)

@@ -15,12 +15,14 @@ from kvnode import config
 from kvnode.core.functions import Content, Pairs, Problem
 from kvnode.core.functions.content import too_large
 from kvnode.core.functions.stored import content_of, meta_of
+from kvnode.fronts.common.desk import problem_of
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.memcached.functions import LEASED, STALE
 from kvnode.fronts.memcached.tally import Tally
 from kvnode.fronts.protocols import FUNCTIONS
 from kvnode.fronts.redis.connection import RedisConnection
-from kvnode.protocol.limits import NO_ROOM
+from kvnode.protocol import causes
+from kvnode.protocol.requests import Failed
 from kvnode.protocol.types import Version
 from tests.harness.fronts.dialogue import read_dialogue
 from tests.harness.fronts.memcached_server import memcached_server, needs_memcached
@@ -273,14 +275,14 @@ def test_cachedump_lists_the_keys_that_a_client_can_ask_for(monkeypatch) -> None
 @pytest.mark.parametrize(
     ("sent", "error", "deletes"),
     [
-        (b"set a 0 0 1", f"TRYAGAIN {NO_ROOM}", True),
-        (b"set a 0 0 1 noreply", f"TRYAGAIN {NO_ROOM}", True),
-        (b"ms a 1 c", f"TRYAGAIN {NO_ROOM}", True),
-        (b"ms a 1 C7", f"TRYAGAIN {NO_ROOM}", False),
-        (b"add a 0 0 1", f"TRYAGAIN {NO_ROOM}", False),
-        (b"append a 0 0 1", f"TRYAGAIN {NO_ROOM}", False),
-        (b"set a 0 0 1", "TRYAGAIN too busy", False),
-        (b"set a 0 0 1", "CLUSTERDOWN no majority", False),
+        (b"set a 0 0 1", causes.DISK_FULL(node="n1"), True),
+        (b"set a 0 0 1 noreply", causes.DISK_FULL(node="n1"), True),
+        (b"ms a 1 c", causes.DISK_FULL(node="n1"), True),
+        (b"ms a 1 C7", causes.DISK_FULL(node="n1"), False),
+        (b"add a 0 0 1", causes.DISK_FULL(node="n1"), False),
+        (b"append a 0 0 1", causes.DISK_FULL(node="n1"), False),
+        (b"set a 0 0 1", causes.TOO_BUSY(), False),
+        (b"set a 0 0 1", causes.NO_OWNER(), False),
     ],
 )
 @pytest.mark.parametrize("times", [1, 5])
@@ -291,6 +293,8 @@ def test_only_a_plain_set_without_room_deletes_the_old_value(sent, error, delete
     while questions := connection.take().questions:
         ((number, question),) = questions
         asked.append(getattr(question, "function", None))
-        connection.answer(number, 1 if asked[-1] == b"mc:delete" else Problem(error))
+        connection.answer(
+            number, 1 if asked[-1] == b"mc:delete" else problem_of(Failed.of(error), reads=False)
+        )
 
     assert asked.count(b"mc:delete") == deletes * times

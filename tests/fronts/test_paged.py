@@ -12,6 +12,7 @@ import pytest
 from kvnode import config
 from kvnode.core.functions import GONE, Content
 from kvnode.core.functions.paged import views
+from kvnode.protocol import causes
 from kvnode.protocol.redis.kinds import HEAD_KINDS, LIST
 from kvnode.protocol.redis.pages import new_id, page_key
 from kvnode.protocol.ring import hash_slot
@@ -131,7 +132,7 @@ def test_a_head_under_another_key_is_refused() -> None:
     store = Store()
     store("RPUSH", "a", *range(200))
     store.contents[b"b"] = store.contents[b"a"]
-    assert "lost or damaged" in str(store("LPOP", "b", 100))
+    assert causes.PAGE_DAMAGED.appears_in(store("LPOP", "b", 100))
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -150,10 +151,10 @@ def test_a_garbled_head_is_an_error_or_an_answer(seed) -> None:
 @pytest.mark.parametrize(
     ("limit", "command", "error"),
     [
-        ("ELEMENTS_AT_ONCE_MAX", "LRANGE a 0 -1", "elements of a collection at once"),
-        ("ELEMENTS_AT_ONCE_MAX", "COPY a b", "elements of a collection at once"),
-        ("PAGES_READ_BYTES_MAX", "LREM a 0 7", "would read more than"),
-        ("PAGES_WRITTEN_BYTES_MAX", "COPY a b", "would write more than"),
+        ("ELEMENTS_AT_ONCE_MAX", "LRANGE a 0 -1", causes.TOO_MANY_ELEMENTS),
+        ("ELEMENTS_AT_ONCE_MAX", "COPY a b", causes.TOO_MANY_ELEMENTS),
+        ("PAGES_READ_BYTES_MAX", "LREM a 0 7", causes.READS_TOO_MANY_PAGES),
+        ("PAGES_WRITTEN_BYTES_MAX", "COPY a b", causes.WRITES_TOO_MANY_PAGES),
     ],
 )
 def test_a_command_beyond_a_limit_says_so_and_writes_nothing(
@@ -163,7 +164,7 @@ def test_a_command_beyond_a_limit_says_so_and_writes_nothing(
     store("RPUSH", "a", *range(900))
     monkeypatch.setattr(config, limit, 500)
     before = dict(store.contents)
-    assert error in str(store(*command.split())) and store.contents == before
+    assert error.appears_in(store(*command.split())) and store.contents == before
     assert store("LRANGE", "a", 450, 451) == [b"450", b"451"]
 
 

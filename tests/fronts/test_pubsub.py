@@ -8,16 +8,17 @@ from hypothesis import strategies as st
 
 from kvnode import config
 from kvnode.auth.roles import Role
-from kvnode.core.functions import Problem
 from kvnode.core.functions.content import Refused
 from kvnode.fronts.common.asking import Run
+from kvnode.fronts.common.desk import problem_of
 from kvnode.fronts.redis import blocking
 from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.fronts.redis.guarded import COMMAND_ROLES
 from kvnode.fronts.redis.table import SPECS
+from kvnode.protocol import causes
 from kvnode.protocol.notifications import Publication, Push, Topic, TopicKind
 from kvnode.protocol.redis.patterns import compiled, matches
-from kvnode.protocol.transactions import KEY_LOCKED, KEYS_IN_USE
+from kvnode.protocol.requests import Failed
 
 BLOCKING = [spec for spec in SPECS.values() if "blocking" in spec.flags]
 PUSH = Push(Topic(TopicKind.CHANNEL, b"c"), Publication(b"c", b"m"))
@@ -75,7 +76,7 @@ def test_a_publish_waits_for_the_write_before_it():
         ([b"BLPOP q inf"], b"timeout is out of range"),
         ([b"BLMOVE q p UP DOWN 0"], b"syntax error"),
         ([b"BZMPOP 0 1 q MIN COUNT 0"], b"count should be greater than 0"),
-        ([b'BRPOPLPUSH q "" 0'], b"a key has 1 to 1024 bytes"),
+        ([b'BRPOPLPUSH q "" 0'], causes.BAD_KEY_LENGTH(limit=1024, size=0).sentence.encode()),
         ([b"KV.MODE eventual", b"BLPOP q 0"], b"KV.MODE strong"),
     ],
 )
@@ -86,21 +87,23 @@ def test_a_wrong_command_is_refused_before_it_waits(lines, error):
 @pytest.mark.parametrize(
     ("error", "tries"),
     [
-        (f"TRYAGAIN {KEYS_IN_USE}", 1 + config.BLOCKING_RETRIES_MAX),
-        (f"CLUSTERDOWN {KEY_LOCKED}", 1 + config.BLOCKING_RETRIES_MAX),
-        ("UNSURE the deadline passed", 1),
-        ("TRYAGAIN the disk of n1 is full", 1),
+        (Failed.of(causes.KEYS_IN_USE()), 1 + config.BLOCKING_RETRIES_MAX),
+        (Failed.of(causes.MAJORITY_TIMEOUT()), 1 + config.BLOCKING_RETRIES_MAX),
+        (Failed.of(causes.KEY_LOCKED()), 1 + config.BLOCKING_RETRIES_MAX),
+        (Failed.of(causes.MAJORITY_TIMEOUT(), maybe_applied=True), 1),
+        (Failed.of(causes.DISK_FULL(node="n1")), 1),
     ],
 )
 def test_a_pop_is_tried_again_only_if_it_was_held_up_and_did_nothing(error, tries):
     connection, pops = RedisConnection(1), 0
+    problem = problem_of(error, reads=False)
     connection.receive(b"BLPOP q 0\r\n")
     while (due := connection.take()).questions:
         for number, question in due.questions:
             is_pop = isinstance(question, Run) and question.function == b"LPOP"
             pops += is_pop
-            connection.answer(number, Problem(error) if is_pop else 1)
-    assert (pops, due.output) == (tries, f"-{error}\r\n".encode())
+            connection.answer(number, problem if is_pop else 1)
+    assert (pops, due.output) == (tries, f"-{problem.text}\r\n".encode())
 
 
 def test_a_reader_may_subscribe_but_neither_publish_nor_pop():

@@ -75,7 +75,7 @@ def test_a_put_may_keep_or_reduce_the_size(lowered: Clients, mode: str) -> None:
     kv.put(mode, b"b" * 4_000)
     lowered.server.set(mode, b"c" * 3_000)
     for key in (mode, "new"):
-        with pytest.raises(Invalid, match="the most is 500") as refused:
+        with pytest.raises(Invalid, match="the limit is 500") as refused:
             kv.put(key, bytes(3_001), mode=mode)
         assert "raise that limit" in refused.value.hint
     assert kv.get(mode).value == b"c" * 3_000

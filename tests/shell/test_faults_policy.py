@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 from kvctl.facts.blast import blast, reach
 from kvctl.facts.faults import in_force
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.protocol import messages as m
 from kvnode.protocol.codec import (
     NODE,
@@ -327,7 +328,7 @@ def test_a_node_that_does_not_allow_faults_refuses_them() -> None:
         reply = order(hand, ask)
         assert isinstance(reply, m.Failed)
         assert (reply.error, reply.rid) == (m.Error.REFUSED, 5)
-        assert "--allow-faults" in reply.message
+        assert reply.cause == causes.FAULTS_DISABLED and "--allow-faults" in reply.hint
     assert order(hand, m.ListFaults(6)) == m.FaultList(6, ())
 
 

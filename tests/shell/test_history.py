@@ -12,6 +12,7 @@ import pytest
 
 from kvctl.client.admin.history import node_history
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.protocol.activity import ClientLabel
 from kvnode.protocol.history import AskHistory, ProbeReply
 from kvnode.protocol.measurements import OTHER_CLIENTS, ClientFigures, NodeSample, Timing
@@ -150,7 +151,7 @@ def test_a_read_too_many_is_refused(tmp_path):
             recorder.read_history(b"client", AskHistory(rid, 0, 1 << 62))
         (refusal,) = hand.node.end().sends[b"client"]
     assert refusal.rid == len(recorder.reads) == config.HISTORY_READS_MAX
-    assert "reads of the history are under way" in refusal.message
+    assert refusal.cause == causes.TOO_MANY_PENDING
 
 
 def test_a_node_starts_and_answers_while_the_disk_of_its_history_hangs(tmp_path, monkeypatch):

@@ -11,6 +11,7 @@ import pytest
 
 from kvnode import config
 from kvnode.fronts.dynamodb.operations import OPERATIONS
+from kvnode.protocol import causes
 from kvnode.protocol.dynamodb import keys
 from kvnode.protocol.messages import Failed, Put, Transact
 from kvnode.protocol.redis.databases import STORED, TABLES
@@ -187,7 +188,7 @@ def test_no_other_client_can_change_a_table():
     ):
         assert (
             isinstance(failed := world.ask("n1", request), Failed)
-            and "DynamoDB port" in failed.message
+            and failed.cause == causes.TABLE_KEY
         )
     world.node("n1").door.connect().send([(b"FLUSHALL",), (b"SELECT", b"16")], replies.append)
     world.run(500)

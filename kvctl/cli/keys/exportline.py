@@ -226,7 +226,7 @@ def _value(fields: Mapping[str, object]) -> Sibling:
         kind_problem(STREAM, value) if kind == "stream" else meta and meta_problem(value, meta)
     )
     if problem:
-        raise Invalid(problem)
+        raise Invalid(str(problem))
     return Sibling(value, 0, 0, _expiry(fields.get("expires_at")), meta)
 
 

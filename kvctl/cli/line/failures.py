@@ -40,6 +40,7 @@ def _object(error: KvError) -> str:
         "hint": error.hint or None,
         "applied": error.applied,
         "acked": error.acked,
+        "cause": error.cause,
     }
     if error.story is not None:
         from kvctl.render.keys import story_json

@@ -50,7 +50,7 @@ def queues(
     names = [os.fsencode(key) for key in keys or ()]
     for name in names:
         if problem := key_problem(0, name):
-            raise Usage(problem)
+            raise Usage.of(problem)
     reader = QueueReader(limit or len(names) or ROWS, names, one_database=ctl.shared.db is not None)
     client = ctl.client()
     shown(ctl, lambda: queues_view(reader.read_with_trends(client)), watch, every)

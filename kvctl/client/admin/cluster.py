@@ -25,6 +25,7 @@ from kvctl.client.pump import POLL_MS
 from kvctl.client.requests import Key, Times
 from kvctl.client.space import must_fit, needs_less_space, require_space, space_problems
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.protocol import requests as m
 from kvnode.protocol.authors import Author
 from kvnode.protocol.history import AskHistory
@@ -132,10 +133,10 @@ class Admin:
         """
         cluster = self.status()  # an older node would not answer the request
         if any(report and report.protocol < m.REGROUP_PROTOCOL for report in cluster.reports):
-            raise Refused(m.REGROUP_TOO_EARLY, "upgrade all nodes")
+            raise Refused.of(causes.REGROUP_NEEDS_UPGRADE())
         older = any(report and report.protocol < m.PLACEMENT_PROTOCOL for report in cluster.reports)
         if keep is not None and older:
-            raise Refused(m.PLACEMENT_TOO_EARLY, "upgrade all nodes")
+            raise Refused.of(causes.PLACEMENT_NEEDS_UPGRADE())
         return self.ask(m.StagedNow, lambda rid, _: m.StageRegroup(rid, keep))
 
     def clear_staged(self) -> m.StagedNow:

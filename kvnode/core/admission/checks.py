@@ -20,7 +20,7 @@ from kvnode.core.admission.stopping import Stopping
 from kvnode.core.admission.undeclared import HeldRequests
 from kvnode.core.registers.round import refuse
 from kvnode.core.state.local import Local
-from kvnode.protocol.messages import Error, Get, Put
+from kvnode.protocol.messages import Get, Put
 from kvnode.protocol.requests import in_strong
 from kvnode.protocol.types import STRONG, Address
 
@@ -94,7 +94,7 @@ class Admission:
             return True
         refusal = cache_refusal(local, put)
         if refusal is not None:
-            refuse(local, sender, put, refusal.error, refusal.text, refusal.hint)
+            refuse(local, sender, put, refusal)
         return refusal is not None
 
     def _full_disk_takes(self, sender: Address, put: Get | Put) -> bool:
@@ -108,7 +108,7 @@ class Admission:
             self._forward(sender, put)
             return True
         if why := disk_problem(local, put):
-            refuse(local, sender, put, Error.REFUSED, why, "kvctl check")
+            refuse(local, sender, put, why)
         return bool(why)
 
     def _owns(self, put: Put) -> bool:

@@ -12,7 +12,8 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.state.local import Local
-from kvnode.protocol.messages import Error, Explain, Failed, Get, Put, Scan, Transact
+from kvnode.protocol import causes
+from kvnode.protocol.messages import Explain, Failed, Get, Put, Scan, Transact
 from kvnode.protocol.redis.databases import (
     MARK,
     STORED,
@@ -50,9 +51,9 @@ def with_stored_keys(local: Local, client: Address, ask: AboutKeys) -> AboutKeys
     for key in keys:
         problem = key_problem(db, key)
         if isinstance(ask, Put | Transact) and stored_key(db, key).startswith(TABLES_HEADER):
-            problem = "tables are written only through the DynamoDB port"
+            problem = causes.TABLE_KEY()
         if problem:
-            local.outbox.send(client, Failed(ask.rid, local.routes.epoch, Error.INVALID, problem))
+            local.outbox.send(client, Failed.of(problem, ask.rid, local.routes.epoch))
             return None
     if db == STORED or isinstance(ask, Scan):
         return ask

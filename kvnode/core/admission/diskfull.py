@@ -24,27 +24,24 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.room import payload
 from kvnode.core.values.consensus import decode_register
 from kvnode.core.values.store import EXHAUSTED, Unreadable
-from kvnode.protocol.limits import NO_ROOM
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.messages import Put
 from kvnode.protocol.ring import majority
 from kvnode.protocol.transactions import COMMIT, ENDINGS, HOLD
 from kvnode.protocol.types import EVENTUAL, STRONG, Ballot, decode_record
 
 
-def disk_problem(local: Local, ask: Put) -> str:
-    """Why a write finds no room, as a sentence; empty if it may go on."""
+def disk_problem(local: Local, ask: Put) -> Failure | None:
+    """Why a write finds no room; None if it may go on."""
     if _only_ends(ask):
-        return ""
+        return None
     if local.store.fullness == EXHAUSTED:
-        return f"the disk of {local.me} is full, and has no room even for deletes"
+        return causes.DISK_EXHAUSTED(node=local.me)
     full = [local.me] if local.store.fullness else _full_peers(local, ask)
     if not full or not adds_data(local, ask):
-        return ""
-    whose = f"disk of {full[0]} is" if len(full) == 1 else f"disks of {', '.join(full)} are"
-    return (
-        f"the {whose} full: {NO_ROOM}. "
-        "Deleted and expired keys take space until grace_ms has passed"
-    )
+        return None
+    return causes.DISK_FULL(node=" and of ".join(full))
 
 
 def has_other_owner(local: Local, ask: Put) -> bool:

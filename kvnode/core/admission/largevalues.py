@@ -20,8 +20,8 @@ from kvnode.core.state.demand import (
 )
 from kvnode.core.state.local import Local
 from kvnode.core.state.memory import RequestId
-from kvnode.protocol.messages import Error, Get, Put
-from kvnode.protocol.requests import NO_MEMORY
+from kvnode.protocol import causes
+from kvnode.protocol.messages import Get, Put
 from kvnode.protocol.types import Address, Millis
 
 
@@ -53,7 +53,7 @@ class LargeValues:
             return False
         if has_deadline(sender) and not memory.input.take(holder, sent):
             memory.refusals += 1
-            refuse(local, sender, request, Error.OVERLOADED, NO_MEMORY)
+            refuse(local, sender, request, causes.NO_MEMORY())
             return True
         self.waiting[sender, request.key] += 1
         deadline = waits_until(local, sender, request.timeout_ms, writes=type(request) is Put)
@@ -68,4 +68,4 @@ class LargeValues:
         resumed = after_waiting(local, sender, request, since, writes=type(request) is Put)
         if granted and resumed is not None:
             return self._begin(sender, resumed)
-        return refuse(local, sender, request, Error.OVERLOADED, NO_MEMORY)
+        return refuse(local, sender, request, causes.NO_MEMORY())

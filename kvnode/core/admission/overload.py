@@ -27,9 +27,8 @@ from typing import Any, Protocol
 from kvnode import config
 from kvnode.core.requests.writer import Writer
 from kvnode.core.state.local import Local
-from kvnode.protocol import events
-from kvnode.protocol.messages import Error, Failed, Get, Put
-from kvnode.protocol.requests import TOO_BUSY
+from kvnode.protocol import causes, events
+from kvnode.protocol.messages import Failed, Get, Put
 from kvnode.protocol.transactions import ENDINGS
 from kvnode.protocol.types import Address, Millis
 
@@ -118,14 +117,5 @@ class Overload:
         local = self._local
         local.counters["refused_overloaded"] += 1
         tried = type(ask) is Put and ask.retry  # this try left no trace, but one before it may have
-        local.outbox.send(
-            client,
-            Failed(
-                rid=ask.rid,
-                epoch=local.routes.epoch,
-                error=Error.OVERLOADED,
-                message=TOO_BUSY,
-                hint="",
-                maybe_applied=tried,
-            ),
-        )
+        failed = Failed.of(causes.TOO_BUSY(), ask.rid, local.routes.epoch, maybe_applied=tried)
+        local.outbox.send(client, failed)

@@ -51,5 +51,6 @@ class Starting:
     def _will_pass(self, failed: Failed) -> bool:
         standing = self._local.standing
         if failed.error == Error.REFUSED:
-            return failed.message == standing.refusal and not standing.known
+            refusal = standing.refusal
+            return refusal is not None and failed.cause == refusal.cause and not standing.known
         return failed.error in (Error.UNAVAILABLE, Error.INDETERMINATE) and not failed.maybe_applied

@@ -17,8 +17,9 @@ from typing import Any
 
 from kvnode import config
 from kvnode.core.state.local import Local
-from kvnode.protocol.messages import Error, Failed, Get, Hello, Put
-from kvnode.protocol.requests import STOPPING
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
+from kvnode.protocol.messages import Failed, Get, Hello, Put
 from kvnode.protocol.transactions import ForwardedOutcome, ForwardTransaction
 from kvnode.protocol.types import Address
 
@@ -45,7 +46,7 @@ class Stopping:
             return True
         is_new = self._is_new_request(sender, message)
         if is_new:
-            refuse_unbegun(self._local, sender, message, STOPPING)
+            refuse_unbegun(self._local, sender, message, causes.STOPPING())
         return is_new
 
     def _is_new_request(self, sender: Address, message: object) -> bool:
@@ -57,17 +58,10 @@ class Stopping:
         return hasattr(message, "rid") and not isinstance(message, Hello)
 
 
-def refuse_unbegun(local: Local, sender: Address, request: Any, why: str) -> None:
+def refuse_unbegun(local: Local, sender: Address, request: Any, failure: Failure) -> None:
     """Refuse a request on its arrival, so that its sender asks another node."""
     # A client remembers its earlier attempts, and asks no other node after `maybe_applied`.
     # A forwarder relies on the owner to tell of them.
     attempted = isinstance(request, Put) and request.forwarded and request.retry
-    refusal = Failed(
-        rid=request.rid,
-        epoch=local.routes.epoch,
-        error=Error.REFUSED,
-        message=why,
-        hint="kvctl status",
-        maybe_applied=attempted,
-    )
+    refusal = Failed.of(failure, request.rid, local.routes.epoch, maybe_applied=attempted)
     local.outbox.send(sender, refusal)

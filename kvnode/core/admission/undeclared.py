@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.admission.stopping import refuse_unbegun
-from kvnode.core.state.caches import UNDECLARED
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.local import Local
+from kvnode.protocol import causes
 from kvnode.protocol.messages import Get, Put, Transact
 from kvnode.protocol.types import Address, Millis
 
@@ -41,7 +41,7 @@ class HeldRequests:
         if len(self._held) < config.UNDECLARED_REQUESTS_MAX:
             self._held.append((local.now, sender, message))
         else:
-            refuse_unbegun(local, sender, message, UNDECLARED)
+            refuse_unbegun(local, sender, message, causes.CACHES_UNKNOWN())
         return True
 
     def release(self) -> list[tuple[Address, Any]]:
@@ -67,7 +67,9 @@ class HeldRequests:
             if now - since < min(config.UNDECLARED_MS_MAX, self._timeout(request)):
                 self._held.append((since, sender, request))
             else:
-                refuse_unbegun(local, sender, request, local.standing.refusal or UNDECLARED)
+                refuse_unbegun(
+                    local, sender, request, local.standing.refusal or causes.CACHES_UNKNOWN()
+                )
 
     @property
     def busy(self) -> bool:

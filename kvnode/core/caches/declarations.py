@@ -22,15 +22,14 @@ from typing import Any, cast
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.core.state.caches import UNDECLARED
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import Handled, from_client, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.members import Inquiry
+from kvnode.protocol import causes
 from kvnode.protocol.annotations import Annotations
 from kvnode.protocol.backup.restores import (
     RESTORE_PROTOCOL,
-    UNFINISHED,
     UNNAMED_RESTORE,
     RestoreProgress,
 )
@@ -40,6 +39,7 @@ from kvnode.protocol.caches import (
     MemberDeclarations,
     RenewDeclarations,
 )
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.messages import Error, Failed, Message, Report, Reported
 from kvnode.protocol.notifications import DoorReply
 from kvnode.protocol.ring import majority
@@ -121,7 +121,7 @@ class Declarations:
         deadline = local.now + config.FRONT_TIMEOUT_MS
         self._renewals.append(Renewal(client, request.rid, self._inquiries, deadline))
         if not local.routes.is_member:
-            self._fail(f"{local.me} is no member of this cluster: ask one that is", Error.REFUSED)
+            self._fail(causes.NOT_A_MEMBER(node=local.me))
         elif not self._due:
             self._due = True
             local.outbox.soon(self._ask, None)
@@ -146,7 +146,7 @@ class Declarations:
             return
         self._enter(self._state)
         while self._renewals and self._renewals[0].deadline <= now:
-            self._fail(UNDECLARED)
+            self._fail(causes.CACHES_UNKNOWN().with_error(Error.UNAVAILABLE))
         urgent = self._renewals or not caches.learnt
         pause = config.DECLARATIONS_RETRY_MS if urgent else config.DECLARATIONS_LEASE_MS / 2
         if now >= self._asked_at + pause:
@@ -214,7 +214,7 @@ class Declarations:
             self._ask()
         elif not local.standing.starting and silent.issubset(local.peers.avoided):
             while self._renewals and self._renewals[0].after < number:
-                self._fail(UNDECLARED)
+                self._fail(causes.CACHES_UNKNOWN().with_error(Error.UNAVAILABLE))
 
     def _enter(self, state: bytes) -> None:
         caches, had_learnt = self._caches, self._caches.learnt
@@ -227,10 +227,10 @@ class Declarations:
         if caches.learnt and not had_learnt:
             self._on_learnt()
 
-    def _fail(self, why: str, error: Error = Error.UNAVAILABLE) -> None:
+    def _fail(self, failure: Failure) -> None:
         """Refuse the oldest renewal."""
         local, renewal = self._local, self._renewals.popleft()
-        failed = Failed(renewal.rid, local.routes.epoch, error, why, "kvctl status")
+        failed = Failed.of(failure, renewal.rid, local.routes.epoch)
         local.outbox.send(renewal.client, failed)
 
     @property
@@ -254,5 +254,5 @@ def _as_answer(answer: MemberDeclarations | Reported) -> MemberDeclarations:
     if isinstance(answer, MemberDeclarations):
         return answer
     report = answer.report
-    restore = UNNAMED_RESTORE if report.problem == UNFINISHED else None
+    restore = UNNAMED_RESTORE if report.cause == causes.RESTORE_UNFINISHED else None
     return MemberDeclarations(answer.rid, report.annotations or (), not report.recovering, restore)

@@ -80,7 +80,7 @@ def write(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     if expires_at < 0 or flags >> FLAG_BITS or kind >> KIND_BITS:
         return Outcome(NOT_AN_INTEGER)
     if kind not in PAGED_KINDS and (problem := meta_problem(args[0], pack_meta(kind, flags, 0))):
-        return Outcome(Problem(f"ERR {problem}"))
+        return Outcome(Problem.of(problem))
     return Outcome(OK, Content(args[0], expires_at, flags, kind))
 
 

@@ -22,12 +22,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.protocol.limits import PAIR_SETTING
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.redis.databases import TABLES_HEADER, client_key
-from kvnode.protocol.redis.kinds import COLLECTIONS, HEAD_KINDS, KIND_NAMES, PAGED_KINDS
+from kvnode.protocol.redis.kinds import COLLECTIONS, HEAD_KINDS, PAGED_KINDS
 from kvnode.protocol.types import HASH as HASH
 from kvnode.protocol.types import STRING as STRING
 from kvnode.protocol.types import version_token
+from kvnode.protocol.wire import Error
 
 
 class Simple(Struct, frozen=True, tag="simple"):
@@ -46,11 +48,31 @@ class Problem(Struct, frozen=True, tag="problem", omit_defaults=True):
     unread: bool = False
     """Whether the client has not got what it asked for, and may be about to delete it
     (`fronts/common/barrier.py`)."""
+    cause: str = ""
+    """A name of `protocol/causes.py`. Most errors that imitate Redis or memcached have none."""
+
+    @classmethod
+    def of(cls, failure: Failure, *, aborts: bool = False, unread: bool = False) -> Problem:
+        """A failure as the error of a command. It has the sentence that older nodes need."""
+        return cls(f"ERR {failure.frozen or failure.sentence}", aborts, unread, failure.cause)
+
+    @property
+    def code(self) -> str:
+        """The first word, by which Redis and memcached tell kinds of errors apart."""
+        return self.text.partition(" ")[0]
+
+    @property
+    def failure(self) -> Failure:
+        """This error as the failure of a whole request."""
+        cause = self.cause or str(causes.COMMAND_FAILED)
+        return Failure(cause, Error.INVALID, self.text.removeprefix("ERR "))
 
 
-def refused_read(text: str) -> Problem:
+def refused_read(why: Failure | str) -> Problem:
     """The error of a command that would read, copy or return more than a limit of ours allows."""
-    return Problem(text, aborts=True, unread=True)
+    if isinstance(why, Failure):
+        return Problem.of(why, aborts=True, unread=True)
+    return Problem(why, aborts=True, unread=True)
 
 
 class Pairs(Struct, frozen=True, tag="pairs"):
@@ -128,20 +150,11 @@ GONE = Content(None)
 WRONG_TYPE = Problem("WRONGTYPE Operation against a key holding the wrong kind of value")
 SYNTAX = Problem("ERR syntax error")
 NOT_AN_INTEGER = Problem("ERR value is not an integer or out of range")
-EXCEEDS = {
-    kind: f"ERR {'sorted set' if name == 'zset' else name} exceeds maximum allowed size"
-    for kind, name in (KIND_NAMES | COLLECTIONS).items()
-}
-"""Kind of value -> how the error for its size begins."""
-TOO_LARGE = Problem(
-    f"{EXCEEDS[STRING]}: key and value may never have more than {config.PAIR_BYTES_CEILING} bytes "
-    f"({PAIR_SETTING})",
-    aborts=True,
-)
+TOO_LARGE = Problem.of(causes.STRING_ABOVE_CEILING(limit=config.PAIR_BYTES_CEILING), aborts=True)
 """What a function says, which does not know the node's limit."""
-NEEDS_PAGES = Problem("ERR this needs the pages of a large collection: send it as a transaction")
+NEEDS_PAGES = Problem.of(causes.NEEDS_PAGES())
 """What a function says that meets a head. Its round or transaction writes nothing."""
-_WANTS_PAGES = (NEEDS_PAGES.text, *(EXCEEDS[kind] for kind in COLLECTIONS))
+_WANTS_PAGES = (causes.NEEDS_PAGES, causes.COLLECTION_TOO_LARGE, causes.ELEMENT_TOO_LARGE)
 
 
 class Refused(Exception):
@@ -154,7 +167,7 @@ class Refused(Exception):
 
 def wrong_number(command: str) -> Problem:
     """Redis' error for too few or too many arguments."""
-    return Problem(f"ERR wrong number of arguments for '{command.lower()}' command")
+    return Problem.of(causes.WRONG_ARITY(command=command.lower()))
 
 
 def table(*rows: tuple[bytes, Function, int, int | None]) -> dict[bytes, Function]:
@@ -219,17 +232,23 @@ def size_problem(
     return too_large(limit, content.kind) if grows and content.value is not None else None
 
 
+def type_name(kind: int) -> str:
+    """What errors call a kind of collection."""
+    return "sorted set" if COLLECTIONS[kind] == "zset" else COLLECTIONS[kind]
+
+
 def too_large(limit: int, kind: int = STRING) -> Problem:
     """The error for a key and value of more than `limit` bytes."""
-    text = f"{EXCEEDS[kind]}: key and value may have {limit} bytes ({PAIR_SETTING})"
-    return Problem(text, aborts=True)
+    if kind == STRING:
+        return Problem.of(causes.STRING_TOO_LARGE(limit=limit), aborts=True)
+    return Problem.of(causes.COLLECTION_TOO_LARGE(type=type_name(kind), limit=limit), aborts=True)
 
 
 def is_too_large(problem: Problem) -> bool:
     """Whether this is the error for the size of a pair."""
-    return problem.text.startswith(tuple(EXCEEDS.values()))
+    return problem.cause in causes.RESULT_TOO_LARGE and problem.code == "ERR"
 
 
 def wants_pages(reply: object) -> bool:
     """Whether a command has written nothing because its collection has pages, or would need some."""
-    return type(reply) is Problem and reply.text.startswith(_WANTS_PAGES)
+    return type(reply) is Problem and reply.cause in _WANTS_PAGES and reply.code == "ERR"

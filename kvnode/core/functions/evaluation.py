@@ -161,8 +161,8 @@ def swap(content: Content, args: Sequence[bytes], now: int) -> Outcome:
         return Outcome(1, GONE)
     if expires_at >> 63 or flags >> FLAG_BITS or kind >> KIND_BITS:
         return Outcome(SYNTAX)
-    if problem := kind and kind not in HEAD_KINDS and meta_problem(value, kind):
-        return Outcome(Problem(f"ERR {problem}"))
+    if kind and kind not in HEAD_KINDS and (problem := meta_problem(value, kind)):
+        return Outcome(Problem.of(problem))
     return Outcome(1, Content(value, expires_at, flags, kind))
 
 

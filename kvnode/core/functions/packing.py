@@ -20,8 +20,10 @@ from kvnode.core.functions.content import (
     Simple,
     Unordered,
 )
+from kvnode.protocol import causes
+from kvnode.protocol.legacy.failures import cause_of
 
-UNREADABLE = Problem("ERR the answer of another node cannot be read")
+UNREADABLE = Problem.of(causes.UNREADABLE_REPLY())
 
 pack_reply = msgspec.msgpack.Encoder().encode
 _OK = pack_reply(OK)
@@ -49,7 +51,8 @@ def _typed(plain: Any) -> Reply:
         case "simple":
             return Simple(plain["text"])
         case "problem":
-            return Problem(plain["text"], "aborts" in plain, "unread" in plain)
+            cause = plain.get("cause") or cause_of(str(plain["text"]).removeprefix("ERR "))
+            return Problem(plain["text"], "aborts" in plain, "unread" in plain, str(cause))
         case "set":
             return Unordered(tuple(map(_typed, plain["items"])))
         case "null":

@@ -27,11 +27,12 @@ from kvnode.core.functions.content import (
 from kvnode.core.functions.paged import elements, parts
 from kvnode.core.functions.replies import Replies
 from kvnode.core.functions.unpacked import as_stored, with_room
+from kvnode.protocol import causes
 from kvnode.protocol.redis.kinds import HEAD_KINDS
 from kvnode.protocol.transactions import CLIENT_READS
 
 T = TypeVar("T")
-UNKNOWN = Outcome(Problem("ERR this node does not know that function", aborts=True))
+UNKNOWN = Outcome(Problem.of(causes.UNKNOWN_FUNCTION(), aborts=True))
 """Another node may be newer, and ask for a function that came later."""
 
 

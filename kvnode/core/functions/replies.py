@@ -25,8 +25,8 @@ from kvnode.core.functions.content import (
     refused_read,
 )
 from kvnode.core.functions.packing import pack_reply
+from kvnode.protocol import causes
 
-BUDGET_SETTING = "(max_transaction_bytes)"
 _AGGREGATES = frozenset((tuple, Pairs, Rows, Unordered))
 
 
@@ -39,10 +39,7 @@ class OverBudget(Refused):
 
 def over_budget(limit: int) -> Problem:
     """The error for replies or values of more than `limit` bytes."""
-    return refused_read(
-        f"ERR this would read, write or return more than {limit} bytes at once "
-        f"{BUDGET_SETTING}: do it in parts. Nothing was written"
-    )
+    return refused_read(causes.TRANSACTION_OVER_BUDGET(limit=limit))
 
 
 class Replies:

@@ -24,9 +24,10 @@ from kvnode.core.functions.content import (
 )
 from kvnode.core.functions.replies import OverBudget, Replies
 from kvnode.core.functions.unpacked import as_stored
+from kvnode.protocol import causes
 
 Prepare = Callable[[bytes, Sequence[bytes], Content], Content]
-UNREADABLE = Problem("ERR this node cannot read that transaction", aborts=True)
+UNREADABLE = Problem.of(causes.UNREADABLE_TRANSACTION(), aborts=True)
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(tuple[bytes, tuple[bytes, ...]])

@@ -52,7 +52,7 @@ from kvnode.core.state.room import record_fits
 from kvnode.core.values.hashtree import FAN_OUT, Span, span_of
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held
-from kvnode.protocol import events
+from kvnode.protocol import events, refusals
 from kvnode.protocol.messages import (
     CompareKeys,
     CompareTree,
@@ -65,7 +65,7 @@ from kvnode.protocol.messages import (
     TreeCompared,
     WriteReplica,
 )
-from kvnode.protocol.replication import BUSY
+from kvnode.protocol.refusals import BUSY
 from kvnode.protocol.types import Millis, NodeId, WallMillis
 
 SPARSE = 4
@@ -412,7 +412,7 @@ class AntiEntropy:
             self.totals.bytes_sent += exchange.bytes_sent
             self._on_busy((exchange.partition, exchange.peer))
         else:
-            self._fail(exchange, refused.reason)
+            self._fail(exchange, refusals.sentence_of(refused.reason))
         return None
 
     def _done(self, exchange: Exchange) -> None:

@@ -31,8 +31,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.values.store import Hint, Unreadable
 from kvnode.core.values.versions import NO_ACTOR, Held, merge_held
-from kvnode.protocol import events
-from kvnode.protocol.backup.restores import UNFINISHED
+from kvnode.protocol import events, refusals
 from kvnode.protocol.messages import (
     DeliverHints,
     Done,
@@ -48,8 +47,6 @@ from kvnode.protocol.messages import (
 )
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import Address, Millis, NodeId
-
-FULL = "no room for more hints"
 
 
 class Hints:
@@ -182,28 +179,24 @@ class Hints:
         """Keep a record for an owner that a coordinator could not reach."""
         local, outbox = self._local, self._outbox
         if order.deadline < local.steady:
-            return outbox.send(sender, ReplicaRefused(order.rid, "its deadline has passed"))
+            return outbox.send(sender, ReplicaRefused(order.rid, refusals.DEADLINE_PASSED))
         if local.standing.restoring and not order.since:
-            return outbox.send(sender, ReplicaRefused(order.rid, UNFINISHED))
+            return outbox.send(sender, ReplicaRefused(order.rid, refusals.RESTORING))
         outside = local.routes.ring.member(order.owner) is None or local.me in local.routes.leaving
         if order.owner == local.me or outside:
-            return outbox.send(
-                sender, ReplicaRefused(order.rid, f"no hint can be kept for {order.owner} here")
-            )
+            return outbox.send(sender, ReplicaRefused(order.rid, refusals.HINT_FOR_NOBODY))
         try:
             held, mine = merge_held(None, order.record), self.record(order.key)
             if not held.record():
                 raise msgspec.DecodeError("a record without a version")
             if order.since and mine is not None and merge_held(mine, order.record) is mine:
-                return outbox.send(
-                    sender, ReplicaRefused(order.rid, "two copies here would be one")
-                )
+                return outbox.send(sender, ReplicaRefused(order.rid, refusals.HINT_DUPLICATE))
             kept = self.keep(order.owner, order.key, held, order.since)
         except msgspec.MsgspecError:
             local.counters["malformed_records"] += 1
-            return outbox.send(sender, ReplicaRefused(order.rid, "malformed record"))
+            return outbox.send(sender, ReplicaRefused(order.rid, refusals.MALFORMED))
         if not kept:
-            return outbox.send(sender, ReplicaRefused(order.rid, FULL))
+            return outbox.send(sender, ReplicaRefused(order.rid, refusals.HINTS_FULL))
         assert order.key in self.kept.of[order.owner].hints, (
             f"{order.key!r} is acknowledged, and gone"
         )
@@ -215,7 +208,7 @@ class Hints:
     def on_read_hint(self, sender: NodeId, ask: ReadHint) -> None:
         """Say what is kept of a key for its owners."""
         if self._local.standing.restoring:
-            self._outbox.send(sender, ReplicaRefused(ask.rid, UNFINISHED))
+            self._outbox.send(sender, ReplicaRefused(ask.rid, refusals.RESTORING))
             return
         held = self.record(ask.key)
         # An ack, because the hint may not be durable yet.

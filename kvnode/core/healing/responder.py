@@ -23,6 +23,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.values.hashtree import Span, leaf_of, span_of
 from kvnode.core.values.marks import LeafRows
 from kvnode.core.values.store import Unreadable
+from kvnode.protocol import refusals
 from kvnode.protocol.messages import (
     Branches,
     CompareKeys,
@@ -33,8 +34,8 @@ from kvnode.protocol.messages import (
     Row,
     TreeCompared,
 )
+from kvnode.protocol.refusals import BUSY, UNREADABLE
 from kvnode.protocol.repair import SHORT_ANSWERS_PROTOCOL
-from kvnode.protocol.replication import BUSY, UNREADABLE
 from kvnode.protocol.ring import Partition
 from kvnode.protocol.types import Ballot, Millis, NodeId, WallMillis
 
@@ -101,8 +102,7 @@ class Responder:
         local = self._local
         if partition < local.routes.ring.q and local.routes.peers[partition] is not None:
             return Partition(partition)
-        text = f"partition {partition} is not one of ours together at epoch {local.routes.epoch}"
-        self._outbox.send(sender, ReplicaRefused(rid, text))
+        self._outbox.send(sender, ReplicaRefused(rid, refusals.NOT_SHARED))
         return None
 
     def on_compare_tree(self, sender: NodeId, ask: CompareTree) -> None:
@@ -115,7 +115,7 @@ class Responder:
             if self._busy(sender, partition) or not self._local.standing.known:
                 return self._outbox.send(sender, ReplicaRefused(ask.rid, BUSY))
             if ask.step > 1:  # what was found alike before may have been on another disk
-                return self._outbox.send(sender, ReplicaRefused(ask.rid, "it did not begin here"))
+                return self._outbox.send(sender, ReplicaRefused(ask.rid, refusals.UNKNOWN_EXCHANGE))
             self._began[partition, sender] = BegunByPeer(
                 ask.rid, self._local.proven_wall, self._local.now
             )

@@ -40,7 +40,7 @@ from kvnode.core.liveness.rest import Rest
 from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
-from kvnode.protocol import events
+from kvnode.protocol import causes, events
 from kvnode.protocol.messages import Alive, Beat, Gossip, PeerView, Suspicion
 from kvnode.protocol.requests import HEDGING_PROTOCOL
 from kvnode.protocol.ring import majority
@@ -511,12 +511,10 @@ class Membership:
         """
         local = self._local
         wrong = abs(ahead_ms) > config.CLOCK_AHEAD_MAX_MS
-        off = (
-            f"{abs(ahead_ms) // 1000} s {'ahead of' if ahead_ms > 0 else 'behind'} its peers'"
-            if wrong
-            else ""
-        )
-        why = f"this node's clock is {off}: correct the system time" if wrong else ""
+        why = None
+        if wrong:
+            side = "ahead of" if ahead_ms > 0 else "behind"
+            why = causes.CLOCK_WRONG(seconds=abs(ahead_ms) // 1000, direction=side)
         if local.standing.refuse("clock", why):
             direction = events.CLOCK_AHEAD if ahead_ms > 0 else events.CLOCK_BEHIND
             skew = direction(seconds=abs(ahead_ms) // 1000)

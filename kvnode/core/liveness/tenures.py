@@ -37,7 +37,8 @@ from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.witnesses import Witnesses
 from kvnode.core.values.store import CUT, CUT_KNOWN
-from kvnode.protocol import events
+from kvnode.protocol import causes, events
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.liveness import AskDisk, DiskRemembered, Tenure
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import Millis, NodeId
@@ -309,10 +310,8 @@ class Tenures:
                 self.halt = why
             if self.halt or self._witnesses.awaited:
                 self._note_unheard(unheard=True)
-                return self._stand_aside(
-                    f"{sender} reports that this disk is outdated; waiting for another member to confirm"
-                )
-            self._stand_aside("")
+                return self._stand_aside(causes.DISK_OUTDATED(node=sender))
+            self._stand_aside(None)
             # Nobody agrees. If tombstones had been reaped, all other owners would remember this
             # member for as long.
         if self._new:
@@ -329,8 +328,8 @@ class Tenures:
         self._on_lost()
         return self._ask(sender, tenure)
 
-    def _stand_aside(self, why: str) -> None:
-        """Serve nothing while this node may have to stop. An empty reason ends that."""
+    def _stand_aside(self, why: Failure | None) -> None:
+        """Serve nothing while this node may have to stop. None ends that."""
         if self._local.standing.refuse("copy", why):
             self._on_aside(bool(why))
 
@@ -348,11 +347,7 @@ class Tenures:
         member = ring.member(local.me)
         unknown = member is not None and member.disk_id != local.disk_id and len(ring.members) > 1
         alone = unknown and not self._settled and not self.confirmed
-        why = (
-            "this disk is new, and no other member has answered yet: see that they are up, and in "
-            "reach"
-        )
-        local.standing.refuse("disk", why if alone else "")
+        local.standing.refuse("disk", causes.DISK_UNCONFIRMED() if alone else None)
 
     def waive(self, silent: frozenset[NodeId]) -> None:
         """An operator gives up what members that are down may remember of an earlier disk."""
@@ -456,6 +451,6 @@ class Tenures:
                     self._ask(peer, self._before)
             self.halt = self.halt or self._witnesses.verdict
             if not self.halt and not awaited:
-                self._stand_aside("")
+                self._stand_aside(None)
                 if self._unheard and self.heard_by(routes.others):
                     self._note_unheard(unheard=False)

@@ -18,10 +18,11 @@ from typing import Protocol
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.core.notifications.replies import Refusal, unavailable
+from kvnode.core.notifications.replies import unavailable
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
-from kvnode.protocol.messages import Error
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.notifications import Notices, RenewLease, Topic, TopicKind
 from kvnode.protocol.types import NodeId
 
@@ -93,7 +94,7 @@ class Leases:
 
     # ---- interests -------------------------------------------------------------------------
 
-    def no_room(self, topics: Iterable[Topic]) -> Refusal | None:
+    def no_room(self, topics: Iterable[Topic]) -> Failure | None:
         """Why these interests cannot be added; None if they can."""
         new = {topic for topic in topics if topic not in self._clients}
         patterns = [topic for topic in new if topic.kind == TopicKind.PATTERN]
@@ -108,8 +109,9 @@ class Leases:
             ("bytes of patterns", pattern_bytes, config.SUBSCRIBED_PATTERNS_BYTES_MAX),
         ):
             if count > limit:
-                text = f"{self._local.me} would listen to {count} {what}; the limit is {limit}"
-                return Error.INVALID, text
+                return causes.TOO_MANY_TOPICS(
+                    node=self._local.me, count=count, what=what, limit=limit
+                )
         return None
 
     def add(self, topic: Topic) -> None:

@@ -13,9 +13,10 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.notifications.grants import Grants
-from kvnode.core.notifications.replies import Refusal, refuse, to_door, unavailable
+from kvnode.core.notifications.replies import refuse, to_door, unavailable
 from kvnode.core.state.local import Local
-from kvnode.protocol.messages import Error
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.notifications import (
     AskLease,
     CountSubscribers,
@@ -25,7 +26,6 @@ from kvnode.protocol.notifications import (
     Publish,
 )
 from kvnode.protocol.redis.patterns import compiled
-from kvnode.protocol.requests import STOPPING
 from kvnode.protocol.types import Address, NodeId
 
 
@@ -42,15 +42,15 @@ class Publisher:
         self._asked_periods = 0
         """How often this node, as a new member, has asked for leases."""
 
-    def refusal(self) -> Refusal | None:
+    def refusal(self) -> Failure | None:
         """Why this node accepts no message now; None if it does."""
         me, limit = self._local.me, config.PUBLISH_QUEUE_BYTES_MAX
         if self._grants.stopped:
-            return Error.REFUSED, STOPPING
+            return causes.STOPPING()
         if self._drained:
-            return Error.REFUSED, f"{me} is leaving the cluster: publish at another node"
+            return causes.PUBLISHER_LEAVING(node=me)
         if self._queued_bytes > limit:
-            return Error.OVERLOADED, f"{limit >> 20} MB of messages wait to be sent at {me}"
+            return causes.PUBLISH_QUEUE_FULL(megabytes=limit >> 20, node=me)
         return unavailable(self._local)
 
     @property

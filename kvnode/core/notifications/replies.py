@@ -5,14 +5,14 @@ Promises: all features refuse for the same cause in the same words. Never: waits
 
 from __future__ import annotations
 
-from typing import TypeAlias, cast
+from typing import cast
 
 from kvnode.core.state.local import Local
-from kvnode.protocol.messages import Error, Failed, Message
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
+from kvnode.protocol.messages import Failed, Message
 from kvnode.protocol.notifications import NOTIFICATIONS_PROTOCOL, DoorReply, Gap, Push
 from kvnode.protocol.types import Address
-
-Refusal: TypeAlias = tuple[Error, str]
 
 
 def to_door(local: Local, client: Address, message: DoorReply | Push | Gap) -> None:
@@ -20,18 +20,17 @@ def to_door(local: Local, client: Address, message: DoorReply | Push | Gap) -> N
     local.outbox.send(client, cast("Message", message))
 
 
-def refuse(local: Local, client: Address, rid: int, refusal: Refusal) -> None:
+def refuse(local: Local, client: Address, rid: int, refusal: Failure) -> None:
     """Answer a request that has done nothing."""
-    local.outbox.send(client, Failed(rid, local.routes.epoch, *refusal))
+    local.outbox.send(client, Failed.of(refusal, rid, local.routes.epoch))
 
 
-def unavailable(local: Local) -> Refusal | None:
+def unavailable(local: Local) -> Failure | None:
     """Why this node cannot exchange notices with the members; None if it can."""
     if not local.routes.is_member:
-        return Error.REFUSED, f"{local.me} is no member of this cluster: ask one that is"
+        return causes.NOT_A_MEMBER(node=local.me)
     if local.protocol < NOTIFICATIONS_PROTOCOL:
-        return Error.REFUSED, (
-            f"notifications need member protocol {NOTIFICATIONS_PROTOCOL}, and {local.me} speaks "
-            f"{local.protocol}: a member runs a release before 0.4.0, or has not been heard yet"
+        return causes.NOTIFICATIONS_NEED_UPGRADE(
+            needed=NOTIFICATIONS_PROTOCOL, node=local.me, protocol=local.protocol
         )
     return None

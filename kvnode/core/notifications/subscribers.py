@@ -11,11 +11,11 @@ from functools import partial
 
 from kvnode import config
 from kvnode.core.notifications.leases import Leases
-from kvnode.core.notifications.replies import Refusal, refuse, to_door, unavailable
+from kvnode.core.notifications.replies import refuse, to_door, unavailable
 from kvnode.core.notifications.topics import TopicIndex
 from kvnode.core.state.local import Local
-from kvnode.protocol import events
-from kvnode.protocol.messages import Error
+from kvnode.protocol import causes, events
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.notifications import (
     CountSubscribers,
     DoorReply,
@@ -68,10 +68,11 @@ class Subscribers:
         counts = tuple(len(self._index.listeners.get(topic, ())) for topic in request.topics)
         to_door(self._local, client, DoorReply(request.rid, counts))
 
-    def _no_room(self, more: int) -> Refusal | None:
+    def _no_room(self, more: int) -> Failure | None:
         count, limit = self.interests + more, config.SUBSCRIPTIONS_MAX
-        text = f"{self._local.me} would have {count} subscriptions; the limit is {limit}"
-        return (Error.INVALID, text) if count > limit else None
+        if count > limit:
+            return causes.TOO_MANY_SUBSCRIPTIONS(node=self._local.me, count=count, limit=limit)
+        return None
 
     def on_unsubscribe(self, client: Address, request: Unsubscribe) -> None:
         """End subscriptions. Messages that are on their way are still delivered."""

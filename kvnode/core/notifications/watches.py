@@ -12,11 +12,12 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.notifications.leases import Leases
-from kvnode.core.notifications.replies import Refusal, refuse, unavailable
+from kvnode.core.notifications.replies import refuse, unavailable
 from kvnode.core.notifications.topics import TopicIndex
 from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.local import Local
-from kvnode.protocol.messages import Error
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.notifications import KeysChanged, Topic, TopicKind, WatchKeys
 from kvnode.protocol.redis.databases import STORED, key_problem, scan_range, split_key
 from kvnode.protocol.types import Address, Millis
@@ -75,13 +76,13 @@ class Watches:
         self.wake_at = min(self.wake_at, watch.deadline)
         return self._answer_news(watch)
 
-    def _problem(self, request: WatchKeys) -> Refusal | None:
+    def _problem(self, request: WatchKeys) -> Failure | None:
         if request.db == STORED:
-            return Error.INVALID, "a watch needs a database"
+            return causes.WATCH_NEEDS_DATABASE()
         if (request.name or not request.prefix) and (why := key_problem(request.db, request.name)):
-            return Error.INVALID, why
+            return why
         if len(self._by_cursor) >= config.WATCHES_MAX:
-            return Error.REFUSED, f"{self._local.me} has {config.WATCHES_MAX} watches, its limit"
+            return causes.TOO_MANY_WATCHES(node=self._local.me, limit=config.WATCHES_MAX)
         return None
 
     def _on_confirmed(self, watch: OpenWatch) -> None:

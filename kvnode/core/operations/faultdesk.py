@@ -13,7 +13,8 @@ from typing import Protocol, assert_never
 from kvnode import config
 from kvnode.core.state.dispatch import Handled, from_client
 from kvnode.core.state.local import Local
-from kvnode.protocol import events
+from kvnode.protocol import causes, events
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.faults import (
     Fault,
     FaultList,
@@ -24,11 +25,8 @@ from kvnode.protocol.faults import (
     problem_of,
     time_problem,
 )
-from kvnode.protocol.messages import Error, Failed
-from kvnode.protocol.requests import AFTER_DEADLINE
+from kvnode.protocol.messages import Failed
 from kvnode.protocol.types import Address, Millis, WallMillis
-
-UNWANTED = "this node was not started with --allow-faults"
 
 
 class Breakable(Protocol):
@@ -79,9 +77,7 @@ class FaultDesk:
             case ListFaults(rid=rid):
                 local.outbox.send(client, FaultList(rid, self.faults))
             case _ if breakable is None:
-                self._refuse(
-                    client, order, Error.REFUSED, UNWANTED, "kvnode run --allow-faults, or kvctl up"
-                )
+                self._refuse(client, order, causes.FAULTS_DISABLED())
             case SetFault():
                 self._set(client, order, breakable)
             case HealFault(rid=rid, id=wanted):
@@ -97,15 +93,14 @@ class FaultDesk:
     def _set(self, client: Address, order: SetFault, breakable: Breakable) -> None:
         local, fault = self._local, order.fault
         if order.deadline and local.steady > order.deadline:
-            text = AFTER_DEADLINE
-            return self._refuse(client, order, Error.REFUSED, text, "kvctl fault ls")
+            return self._refuse(client, order, causes.AFTER_DEADLINE().with_hint("kvctl fault ls"))
         problem = problem_of(fault, local.routes.members) or time_problem(order.for_ms)
-        if not problem and not fault.concerns(local.me):
-            problem = f"{local.me} has no part in this fault"
-        if not problem and len(breakable.faults) >= config.FAULTS_MAX:
-            problem = f"{config.FAULTS_MAX} faults are in force here already"
         if problem:
-            return self._refuse(client, order, Error.INVALID, problem, "kvctl fault ls")
+            return self._refuse(client, order, causes.BAD_FAULT(problem=problem))
+        if not fault.concerns(local.me):
+            return self._refuse(client, order, causes.FAULT_OF_OTHER_NODE(node=local.me))
+        if len(breakable.faults) >= config.FAULTS_MAX:
+            return self._refuse(client, order, causes.TOO_MANY_FAULTS(limit=config.FAULTS_MAX))
         fault = breakable.begin(fault, order.for_ms, local.now, local.wall)
         self._changed()
         local.event(
@@ -113,12 +108,5 @@ class FaultDesk:
         )
         return local.outbox.send(client, FaultList(order.rid, (fault,)))
 
-    def _refuse(
-        self, client: Address, order: FaultOrder, error: Error, why: str, hint: str
-    ) -> None:
-        self._local.outbox.send(
-            client,
-            Failed(
-                rid=order.rid, epoch=self._local.routes.epoch, error=error, message=why, hint=hint
-            ),
-        )
+    def _refuse(self, client: Address, order: FaultOrder, failure: Failure) -> None:
+        self._local.outbox.send(client, Failed.of(failure, order.rid, self._local.routes.epoch))

@@ -20,13 +20,13 @@ from kvnode.core.state.members import NO_ANSWER, Inquiry
 from kvnode.core.values.consensus import EMPTY, decode_register
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import digest_of
+from kvnode.protocol import causes
 from kvnode.protocol.activity import AskActivity, AskHotKeys
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.history import AskHistory, HistoryRows, Probe, ProbeReply
 from kvnode.protocol.legacy.events import with_frozen_text
 from kvnode.protocol.messages import (
     ClusterReport,
-    Error,
     EventList,
     Events,
     Explain,
@@ -45,7 +45,7 @@ from kvnode.protocol.messages import (
     Welcome,
 )
 from kvnode.protocol.redis.pages import BULK_LOAD_PROTOCOL, without_heads
-from kvnode.protocol.replication import UNREADABLE
+from kvnode.protocol.refusals import UNREADABLE, state_of
 from kvnode.protocol.requests import HEDGING_PROTOCOL, SIBLING_PUTS_PROTOCOL, Done, ReportDeletion
 from kvnode.protocol.ring import Member, hash_slot
 from kvnode.protocol.types import NO_BALLOT, Address, Millis, NodeId, decode_record
@@ -244,7 +244,7 @@ class Observer:
         self._inquiries -= 1
         # Who became a member since was not asked.
         states = {
-            node: ReplicaState(node, inquiry.missing.get(node, NO_ANSWER), b"", b"")
+            node: ReplicaState(node, state_of(inquiry.missing.get(node, NO_ANSWER)), b"", b"")
             for node in routes.members
         }
         states |= {node: _checked(node, told.state) for node, told in inquiry.answers.items()}
@@ -334,10 +334,8 @@ class Observer:
         if self._inquiries < config.PENDING_MAX:
             self._inquiries += 1
             return True
-        text = f"{config.PENDING_MAX} questions about the cluster are being answered here"
-        self._local.outbox.send(
-            client, Failed(rid, self._local.routes.epoch, Error.OVERLOADED, text)
-        )
+        failure = causes.TOO_MANY_PENDING(limit=config.PENDING_MAX, what="status requests")
+        self._local.outbox.send(client, Failed.of(failure, rid, self._local.routes.epoch))
         return False
 
     def _deadline(self, timeout_ms: int) -> Millis:

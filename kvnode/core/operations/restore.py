@@ -26,14 +26,12 @@ from kvnode.core.state.floors import for_ballots
 from kvnode.core.state.intake import Delivery
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import vacant
-from kvnode.core.state.room import DISK_FULL
 from kvnode.core.values.consensus import HEAD_BYTES, Register, encode_register
 from kvnode.core.values.restored import restored_ballot, restored_rows
 from kvnode.core.values.rowfile import FileRows, decode_rows, encode_rows
 from kvnode.core.values.store import Unreadable
-from kvnode.protocol import events
+from kvnode.protocol import causes, events
 from kvnode.protocol.backup.restores import (
-    UNFINISHED,
     UNNAMED_RESTORE,
     AskRestore,
     BeginRestore,
@@ -43,7 +41,8 @@ from kvnode.protocol.backup.restores import (
     RestoreRows,
     RestoreState,
 )
-from kvnode.protocol.messages import Done, Error, Failed
+from kvnode.protocol.failures import Failure
+from kvnode.protocol.messages import Done, Failed
 from kvnode.protocol.ring import SLOTS, hash_slot
 from kvnode.protocol.types import (
     Ballot,
@@ -66,7 +65,7 @@ class RestoreRun:
         self.progress = progress
         self.taken = progress.blocks
         """The number of the next block."""
-        self.failure = ""
+        self.failure: Failure | None = None
         """Why a block was not stored. No later one is, either."""
         peers, shift = local.routes.peers, local.routes.shift
         self.slots = {slot for slot in range(SLOTS) if peers[slot >> shift] is not None}
@@ -104,41 +103,41 @@ class Restorer:
             keys=self._keys(),
             time=local.clock.mint({}),
             max_pair_bytes=local.settings.max_pair_bytes,
-            waiting=self._waiting(),
+            waiting=str(self._waiting() or ""),
             progress=self._progress,
             queued=self._queued,
             full=local.intake.full,
-            failure=self._run.failure if self._run else "",
+            failure=str(self._run.failure or "") if self._run else "",
             knows_pages=True,
             knows_groups=True,
         )
         self._outbox.ack(client, state)
 
-    def _waiting(self) -> str:
+    def _waiting(self) -> Failure | None:
         """Why no block can be stored now. A node that refills its disk drops registers that the
         others lack.
         """
         standing = self._local.standing
         if standing.recovering or standing.voteless:
-            return "it has just started, or is refilling its disk"
-        return "partitions are moving" if self._local.routes.pending else ""
+            return causes.RESTORE_WHILE_RECOVERING()
+        return causes.RESTORE_WHILE_MOVING() if self._local.routes.pending else None
 
     def on_begin(self, client: ClientId, ask: BeginRestore) -> None:
         """Stop serving clients, and take the blocks of a restore."""
         own, progress = self._progress, ask.progress
         if not re.fullmatch("[0-9a-f]{64}", progress.backup):
-            return self._refuse(client, ask.rid, "a backup is named by its SHA-256")
+            return self._refuse(client, ask.rid, causes.BAD_BACKUP_NAME())
         if own is not None and own.stamp == progress.stamp and own.finished:
-            return self._refuse(client, ask.rid, "this restore has ended")
+            return self._refuse(client, ask.rid, causes.RESTORE_ENDED())
         if own is not None and own.stamp != progress.stamp and own.loading and not own.finished:
-            return self._refuse(client, ask.rid, "another restore is not finished")
+            return self._refuse(client, ask.rid, causes.OTHER_RESTORE())
         if not progress.loading and self._keys():
-            return self._refuse(client, ask.rid, "it is not empty")
+            return self._refuse(client, ask.rid, causes.RESTORE_NOT_EMPTY())
         if self._local.clock.too_far_ahead(progress.time):
-            return self._refuse(client, ask.rid, "its clock is more than a minute behind another")
+            return self._refuse(client, ask.rid, causes.RESTORE_CLOCK_BEHIND())
         if progress.epoch != self._local.routes.epoch:
             # A member that kvctl does not know may have been told already that there is no restore.
-            return self._refuse(client, ask.rid, "the ring has changed")
+            return self._refuse(client, ask.rid, causes.RESTORE_RING_CHANGED())
         if ask.has_groups:
             self._local.paged_keys.note_groups()
         self._run = None
@@ -150,14 +149,14 @@ class Restorer:
         """Hand the rows of a block to the intake."""
         progress, promises = self._progress, self._local.promises
         if progress is None or progress.stamp != ask.stamp or progress.finished:
-            return self._refuse(client, ask.rid, "it does not take part in this restore")
+            return self._refuse(client, ask.rid, causes.RESTORE_UNKNOWN())
         run = self._run = self._run or RestoreRun(progress, self._local)
         if why := self._problem(run):
             return self._refuse(client, ask.rid, why)
         if ask.number > run.taken:
-            return self._refuse(client, ask.rid, f"it lacks block {run.taken}")
+            return self._refuse(client, ask.rid, causes.RESTORE_BLOCK_MISSING(number=run.taken))
         if self._queued > config.RESTORE_QUEUED_MAX:
-            return self._refuse(client, ask.rid, "too many blocks wait for its disk")
+            return self._refuse(client, ask.rid, causes.RESTORE_QUEUE_FULL())
         if not progress.loading:
             self._note(replace(progress, loading=True))
         data = (
@@ -189,7 +188,9 @@ class Restorer:
         self, run: RestoreRun, client: ClientId, ask: RestoreRows | RestoreBlock, *, stored: bool
     ) -> None:
         self._queued -= 1
-        run.failure = self._problem(run) or ("" if stored else f"block {ask.number} was not stored")
+        run.failure = self._problem(run)
+        if not (stored or run.failure):
+            run.failure = causes.RESTORE_BLOCK_NOT_STORED(number=ask.number)
         if not run.failure and (progress := self._progress) is not None:
             self._note(replace(progress, blocks=max(progress.blocks, ask.number + 1)))
             self._local.counters["restored"] += (
@@ -200,14 +201,14 @@ class Restorer:
         elif isinstance(ask, RestoreBlock):
             self._outbox.ack(client, Done(ask.rid, len(ask.entries)))
 
-    def _problem(self, run: RestoreRun) -> str:
+    def _problem(self, run: RestoreRun) -> Failure | None:
         """Why no block of this run can be stored."""
         if run is not self._run:
-            return "the restore has ended, or begun again"
+            return causes.RESTORE_SUPERSEDED()
         if self._local.store.fullness:
-            return DISK_FULL
+            return causes.RESTORE_DISK_FULL()
         if self._local.routes.epoch != run.progress.epoch:
-            return "the ring has changed"
+            return causes.RESTORE_RING_CHANGED()
         return run.failure or self._waiting()
 
     def _merge(self, run: RestoreRun, rows: FileRows) -> bool:
@@ -220,7 +221,7 @@ class Restorer:
                     self._outbox.merge(key, rows.records[key])
                 self._replace_register(key, rows.registers.get(key, b"")[HEAD_BYTES:], run.progress)
         except Unreadable:
-            run.failure = "its disk has a damaged row"
+            run.failure = causes.RESTORE_DAMAGED_ROW()
         return not run.failure
 
     def _replace_register(self, key: bytes, record: bytes, progress: RestoreProgress) -> None:
@@ -286,10 +287,10 @@ class Restorer:
         standing.restore = self._progress
         standing.restoring = self._progress is not None and not self._progress.finished
         standing.restored_at = self._progress.time if self._progress else 0
-        standing.refuse(RESTORE, UNFINISHED if standing.restoring else "")
+        standing.refuse(RESTORE, causes.RESTORE_UNFINISHED() if standing.restoring else None)
 
-    def _refuse(self, client: ClientId, rid: int, why: str) -> None:
-        self._outbox.send(client, Failed(rid, self._local.routes.epoch, Error.REFUSED, why))
+    def _refuse(self, client: ClientId, rid: int, failure: Failure) -> None:
+        self._outbox.send(client, Failed.of(failure, rid, self._local.routes.epoch))
 
 
 def _stage(progress: RestoreProgress) -> tuple[int, bool]:

@@ -27,7 +27,7 @@ from kvnode.core.state.outbox import Turn
 from kvnode.core.values.consensus import HEAD_BYTES, LOCKED, decode_register
 from kvnode.core.values.scratch import ScratchFailed
 from kvnode.core.values.store import Hint, Unreadable
-from kvnode.protocol import events
+from kvnode.protocol import causes, events
 from kvnode.protocol.annotations import Annotations
 from kvnode.protocol.backup.snapshots import (
     NoteBackup,
@@ -40,7 +40,8 @@ from kvnode.protocol.backup.snapshots import (
     SnapshotOpened,
     SnapshotPage,
 )
-from kvnode.protocol.messages import Done, Error, Failed
+from kvnode.protocol.failures import Failure
+from kvnode.protocol.messages import Done, Failed
 from kvnode.protocol.redis.databases import PAGES_HEADER
 from kvnode.protocol.redis.pages import has_groups, has_head
 from kvnode.protocol.types import ClientId, Millis, WallMillis, decode_stored_record
@@ -55,7 +56,10 @@ FAILURES = (Unreadable, ScratchFailed, msgspec.MsgspecError)
 
 
 class OlderReader(Exception):
-    """The snapshot has something that its reader would misread. The text says what."""
+    """The snapshot has something that its reader would misread."""
+
+    def __init__(self, failure: Failure) -> None:
+        self.failure = failure
 
 
 class Snapshot(Struct):
@@ -86,7 +90,7 @@ class OpenSnapshots:
         self._local = local
         self._hints = hints
         self.open: dict[int, Snapshot] = {}
-        self._dropped: dict[int, str] = {}
+        self._dropped: dict[int, Failure] = {}
         """Why the latest few snapshots were dropped, for whoever asks for them again."""
 
     def rows_for_clients(self) -> tuple[Handled, ...]:
@@ -114,12 +118,12 @@ class OpenSnapshots:
         """Open a snapshot of the end of this turn."""
         local, standing = self._local, self._local.standing
         if standing.restoring:
-            return self._refuse(client, ask.rid, "a restore into this cluster is not finished")
+            return self._refuse(client, ask.rid, causes.BACKUP_DURING_RESTORE())
         snapshot = self.open.get(ask.snapshot)
         if snapshot is None:
             if len(self.open) >= config.SNAPSHOTS_MAX:
-                text = f"{config.SNAPSHOTS_MAX} backups are being taken"
-                return self._refuse(client, ask.rid, text)
+                failure = causes.TOO_MANY_BACKUPS(limit=config.SNAPSHOTS_MAX)
+                return self._refuse(client, ask.rid, failure)
             lost = frozenset(standing.lacking | standing.maybe_flipped)
             snapshot = Snapshot(
                 turn=local.outbox.number,
@@ -146,7 +150,7 @@ class OpenSnapshots:
         if not ask.knows_staged:
             standing.no_staging_until = local.now + config.BALLOT_LIFE_MS
             if local.now < standing.staged_until:  # kvctl tries again, as after a fence that lapsed
-                self._drop(ask.snapshot, "an older kvctl has to wait for transactions to end")
+                self._drop(ask.snapshot, causes.SNAPSHOT_MUST_WAIT())
         return local.outbox.send(client, opened)
 
     def _annotations(self) -> Annotations:
@@ -174,7 +178,7 @@ class OpenSnapshots:
         if snapshot is None:
             return None
         if snapshot.turn == local.outbox.number:
-            return self._refuse(client, ask.rid, "the snapshot is not open yet")
+            return self._refuse(client, ask.rid, causes.SNAPSHOT_NOT_OPEN())
         try:
             view = self._view(snapshot)
             if isinstance(ask, ReadLeaves):
@@ -184,10 +188,10 @@ class OpenSnapshots:
                 snapshot.names_damaged = ask.name_damaged
                 return local.outbox.send(client, Done(ask.rid, 1))
             if ask.after < view.merged:
-                return self._refuse(client, ask.rid, "the pages of a snapshot are read in order")
+                return self._refuse(client, ask.rid, causes.SNAPSHOT_OUT_OF_ORDER())
             return local.outbox.send(client, self._page_or_wait(snapshot, ask))
         except OlderReader as error:
-            return self._refuse(client, ask.rid, str(error))
+            return self._refuse(client, ask.rid, error.failure)
         except FAILURES as error:
             return self._refuse(client, ask.rid, self._drop_failed(ask.snapshot, error))
 
@@ -238,14 +242,18 @@ class OpenSnapshots:
             for key, row in registers.items()
         ):
             raise OlderReader(
-                "it has large collections or streams: upgrade kvctl to 0.5.0 or later"
+                causes.SNAPSHOT_NEEDS_NEWER_KVCTL(
+                    what="large collections or streams", version="0.5.0"
+                )
             )
         if not self.open[ask.snapshot].knows_groups and any(
             has_groups(row[HEAD_BYTES:]) for row in registers.values()
         ):
-            raise OlderReader("it has consumer groups: upgrade kvctl to 0.6.0 or later")
+            raise OlderReader(
+                causes.SNAPSHOT_NEEDS_NEWER_KVCTL(what="consumer groups", version="0.6.0")
+            )
         if not self.open[ask.snapshot].knows_staged and any(map(_is_staged, registers.values())):
-            raise OlderReader("a transaction is unfinished: try again, or upgrade kvctl to 0.6.0")
+            raise OlderReader(causes.SNAPSHOT_HAS_TRANSACTION())
         if view.selected is None:
             registers = {
                 k: msgspec.msgpack.encode(decode_register(r)) for k, r in registers.items()
@@ -258,7 +266,7 @@ class OpenSnapshots:
         """A snapshot that is asked for, without its fence. None: the client is told why not."""
         snapshot = self.open.get(number)
         if snapshot is None:
-            self._refuse(client, rid, self._dropped.get(number, "it has restarted"))
+            self._refuse(client, rid, self._dropped.get(number, causes.SNAPSHOT_UNKNOWN()))
         else:
             snapshot.fenced, snapshot.due = False, self._local.now + config.SNAPSHOT_IDLE_MS
         return snapshot
@@ -281,13 +289,13 @@ class OpenSnapshots:
     def on_lost(self) -> None:
         """This disk has turned out to lack writes."""
         for number in list(self.open):
-            self._drop(number, "its disk lacks writes, and is being refilled")
+            self._drop(number, causes.SNAPSHOT_INCOMPLETE())
 
     def on_tick(self, now: Millis) -> None:
         """Drop the snapshots whose fence has lapsed, or that nobody reads."""
         for number, snapshot in list(self.open.items()):
             if snapshot.due <= now:
-                self._drop(number, "kvctl was silent for too long")
+                self._drop(number, causes.SNAPSHOT_IDLE())
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
@@ -295,26 +303,26 @@ class OpenSnapshots:
         for snapshot in self.open.values():
             assert snapshot.turn < self._local.outbox.number, "a snapshot is of a turn to come"
 
-    def _drop_failed(self, number: int, error: Exception) -> str:
+    def _drop_failed(self, number: int, error: Exception) -> Failure:
         if isinstance(error, ScratchFailed):
-            return self._drop(number, f"it cannot keep what was overwritten meanwhile: {error}")
+            return self._drop(number, causes.SNAPSHOT_NO_SPACE(problem=error))
         if not isinstance(error, Unreadable):
-            return self._drop(number, f"a key has too many siblings ({error})")
-        return self._drop(number, "it has met a damaged copy")
+            return self._drop(number, causes.SNAPSHOT_SIBLINGS(problem=error))
+        return self._drop(number, causes.SNAPSHOT_DAMAGED())
 
     def _close(self, number: int) -> None:
         if (view := self.open.pop(number).view) is not None:
             view.close()
 
-    def _drop(self, number: int, why: str) -> str:
+    def _drop(self, number: int, why: Failure) -> Failure:
         self._close(number)
         self._dropped = dict([*self._dropped.items(), (number, why)][-config.SNAPSHOT_TRIES :])
-        self._local.event(events.SNAPSHOT_DROPPED(reason=why))
+        self._local.event(events.SNAPSHOT_DROPPED(reason=why.sentence))
         return why
 
-    def _refuse(self, client: ClientId, rid: int, why: str) -> None:
+    def _refuse(self, client: ClientId, rid: int, why: Failure) -> None:
         local = self._local
-        local.outbox.send(client, Failed(rid, local.routes.epoch, Error.REFUSED, why))
+        local.outbox.send(client, Failed.of(why, rid, local.routes.epoch))
 
 
 def _is_staged(register: bytes) -> bool:

@@ -161,7 +161,7 @@ def _problem_with(ring: Ring, change: Change) -> str:
             return f"{change.member.id} was removed, and its disk never returns: start it empty"
         problem = newcomer_problem(ring, change.member.id, change.member.address)
         if problem:
-            return problem
+            return problem.sentence
     if change.kind == ChangeKind.JOIN:
         assert change.member is not None
         return "" if change.member.id == change.node else "it joins under two names"

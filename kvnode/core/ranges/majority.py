@@ -27,15 +27,15 @@ from kvnode.core.state.spans import LIVE_PROTOCOL, TABLE_TOMBSTONES, SpanPage, r
 from kvnode.core.tasks.api import CoreApi, gather, unless_failed
 from kvnode.core.tasks.scheduler import Coroutine, Future
 from kvnode.core.values.consensus import ACCEPTED, HEAD_BYTES, LOCKED, NOT_ACCEPTED, VALUED
-from kvnode.core.values.damage import loss_text
 from kvnode.core.values.order import KeySpan, upper_bound
 from kvnode.core.values.rowpages import up_to
 from kvnode.core.values.store import HOLE, Unreadable
+from kvnode.protocol import causes, refusals
 from kvnode.protocol.dynamodb.messages import EVERY_PARTITION, RangeRead, ReadRange
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.types import Millis, NodeId, decode_record
 
 Pages: TypeAlias = dict[NodeId, RangeRead]
-OTHER_EPOCH = "it has another ring"
 
 
 class ValuePage(Struct, gc=False):
@@ -149,7 +149,7 @@ class Ranges:
                 return (yield from self._merge(routes, request, pages, deadline))
             if local.now - began >= wait:
                 patience *= 2
-            elif all(page.problem != OTHER_EPOCH for page in pages.values()):
+            elif all(page.problem != refusals.OTHER_EPOCH for page in pages.values()):
                 raise core.unavailable(_shortage(routes, members, pages))
             yield core.sleep(config.TABLE_RETRY_MS)
         raise core.unavailable(local.standing.refusal)
@@ -193,14 +193,18 @@ class Ranges:
         """Tell this node's page, once all of it is durable."""
         local, standing = self._local, self._local.standing
         if request.epoch != epoch_of(local.routes, request.partition):
-            return local.outbox.send(sender, RangeRead(request.rid, {}, problem=OTHER_EPOCH))
+            return local.outbox.send(
+                sender, RangeRead(request.rid, {}, problem=refusals.OTHER_EPOCH)
+            )
         if standing.restoring:
-            return local.outbox.send(sender, RangeRead(request.rid, {}, problem=standing.refusal))
+            return local.outbox.send(sender, RangeRead(request.rid, {}, problem=refusals.RESTORING))
         try:
             span = KeySpan(request.low, request.high, request.reverse)
             page = own_page(local, span, request.limit, live=request.live)
         except Unreadable:
-            return local.outbox.send(sender, RangeRead(request.rid, {}, problem="it is damaged"))
+            return local.outbox.send(
+                sender, RangeRead(request.rid, {}, problem=refusals.UNREADABLE)
+            )
         lost = tuple(sorted(standing.lacking))
         dead = {}
         if local.routes.others:  # else there is nobody to differ from
@@ -210,13 +214,13 @@ class Ranges:
         return local.outbox.ack(sender, reply)
 
 
-def _shortage(routes: Routes, members: Iterable[NodeId], pages: Pages) -> str:
+def _shortage(routes: Routes, members: Iterable[NodeId], pages: Pages) -> Failure:
     """Why these pages are not enough."""
     for partition, owners in enumerate(routes.owners):
         if len(owners) == 1 and owners[0] in pages and partition in pages[owners[0]].lost:
-            return loss_text(owners[0], partition)
+            return causes.ONLY_COPY_LOST(node=owners[0], partition=partition)
     out = [m for m in members if m not in pages or pages[m].problem or pages[m].lost]
-    return f"too few owners: {', '.join(out)} cannot answer"
+    return causes.RANGE_UNAVAILABLE(nodes=", ".join(out))
 
 
 def _counted(routes: Routes, partition: int, pages: Pages) -> list[NodeId]:

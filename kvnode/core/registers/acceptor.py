@@ -26,7 +26,7 @@ from kvnode.core.state.demand import loadable
 from kvnode.core.state.floors import with_floor
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import newest_version
-from kvnode.core.state.room import DISK_FULL, register_fits
+from kvnode.core.state.room import register_fits
 from kvnode.core.values.consensus import (
     ACCEPTED,
     DELETED,
@@ -42,7 +42,7 @@ from kvnode.core.values.consensus import (
 )
 from kvnode.core.values.store import EXHAUSTED
 from kvnode.core.values.witnesses import RELEASED
-from kvnode.protocol.backup.restores import UNFINISHED
+from kvnode.protocol import refusals
 from kvnode.protocol.consensus import (
     AcceptRegisters,
     AdvanceRegisters,
@@ -55,13 +55,13 @@ from kvnode.protocol.consensus import (
     Verdict,
     Votes,
 )
-from kvnode.protocol.replication import RECOVERING, UNREADABLE, ReplicaRefused
+from kvnode.protocol.refusals import RECOVERING, UNREADABLE
+from kvnode.protocol.replication import ReplicaRefused
 from kvnode.protocol.requests import HEDGING_PROTOCOL
 from kvnode.protocol.types import NO_BALLOT, NodeId, Time
 
 Proposal = AcceptRegisters | ProposeRegisters
 Request = PrepareRegisters | AdvanceRegisters | Proposal
-SECOND_VALUE = "it has accepted another value under this ballot"
 
 
 class Acceptor:
@@ -189,11 +189,11 @@ class Acceptor:
                 votes[place] = _outbid(place, promised[place])
             elif ballot == latest and register[HEAD_BYTES:] != own[HEAD_BYTES:]:
                 local.counters["malformed_records"] += 1
-                votes[place] = KeyVote(place, Verdict.REFUSED, reason=SECOND_VALUE)
+                votes[place] = KeyVote(place, Verdict.REFUSED, reason=refusals.SECOND_VALUE)
             elif short_of_room and not register_fits(
                 local, own[HEAD_BYTES:], register[HEAD_BYTES:]
             ):
-                votes[place] = KeyVote(place, Verdict.REFUSED, reason=DISK_FULL)
+                votes[place] = KeyVote(place, Verdict.REFUSED, reason=refusals.DISK_FULL)
             else:
                 key = keys[place]
                 # Any other ballot keeps all rules, and the call would cost a write 2 %.
@@ -268,24 +268,24 @@ class Acceptor:
     def _refusal(self, request: Request) -> str:
         """Why no key of a batch is acted on; empty if they may be."""
         if self._local.standing.restoring:
-            return UNFINISHED
+            return refusals.RESTORING
         left = request.deadline - self._local.steady
         if not 0 <= left <= config.BALLOT_LIFE_MS + config.SKEW_MS:
             # A deadline too far ahead is as bad as one that has passed: a node that lost its votes
             # waits for the longest life of a ballot, and no longer.
             self._local.counters["late_ballots"] += 1
-            return "its deadline has passed" if left < 0 else "its deadline is too far ahead"
-        return DISK_FULL if self._local.store.fullness == EXHAUSTED else ""
+            return refusals.DEADLINE_PASSED if left < 0 else refusals.DEADLINE_AHEAD
+        return refusals.DISK_FULL if self._local.store.fullness == EXHAUSTED else ""
 
     def abstains(self, partition: int, *, damaged: bool) -> str:
         """Why this node tells nothing of a register; empty if it does."""
         local = self._local
         if not local.routes.holds(partition):
-            return f"not an owner at epoch {local.routes.epoch}"
+            return refusals.NOT_OWNER
         if not local.standing.votes(partition):
             return RECOVERING
         if partition in local.routes.taking and partition in local.standing.maybe_flipped:
-            return "it may have lost a later ring"
+            return refusals.RING_LOST
         if damaged:
             local.counters["unreadable"] += 1
             return UNREADABLE
@@ -295,7 +295,7 @@ class Acceptor:
         """Say what was promised and accepted, once that is durable."""
         local, partition = self._local, self._local.routes.partition(ask.key)
         if local.standing.restoring and not ask.floor:  # only a repair asks for the floor
-            return self._outbox.send(sender, ReplicaRefused(ask.rid, UNFINISHED))
+            return self._outbox.send(sender, ReplicaRefused(ask.rid, refusals.RESTORING))
         (kept,) = self._outbox.registers_of((ask.key,))
         if (why := self.abstains(partition, damaged=kept is None)) or kept is None:
             return self._outbox.send(sender, ReplicaRefused(ask.rid, why))

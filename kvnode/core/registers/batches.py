@@ -49,6 +49,7 @@ from kvnode.core.values.consensus import (
 )
 from kvnode.core.values.hashtree import entry_of
 from kvnode.core.values.marks import mark_of
+from kvnode.protocol import causes, refusals
 from kvnode.protocol.consensus import (
     AcceptRegisters,
     KeyVote,
@@ -58,7 +59,7 @@ from kvnode.protocol.consensus import (
     Votes,
     checksum_of,
 )
-from kvnode.protocol.messages import Error, ReplicaRefused
+from kvnode.protocol.messages import ReplicaRefused
 from kvnode.protocol.types import NO_BALLOT, TIME_MAX, Ballot, Millis, NodeId, Record, encode_record
 
 Request = PrepareRegisters | AcceptRegisters | ProposeRegisters
@@ -189,7 +190,7 @@ class RoundBatches:
         batch.ballot = self._ballots.above(unpack_ballot(batch.highest))
         if batch.ballot.time > TIME_MAX:
             for one in rounds:
-                self._proposer.fail(one, Error.CONFLICT, "the register is at the end of the clock")
+                self._proposer.fail(one, causes.TIMESTAMP_EXHAUSTED())
             return
         for one in rounds:
             one.ballot = batch.ballot
@@ -291,7 +292,7 @@ class RoundBatches:
             self._stragglers.miss([keys[place] for place in refused if place < len(keys)], sender)
         if answer.values and batch.phase == PREPARE and not self._take_values(batch, answer.values):
             batch.unanswered[sender] = keys
-            return self._lose(batch, [sender], "malformed record")
+            return self._lose(batch, [sender], refusals.MALFORMED)
         return self._count(batch, sender, keys, answer.votes)
 
     def _take_values(self, batch: RoundBatch, registers: dict[bytes, bytes]) -> bool:
@@ -356,7 +357,7 @@ class RoundBatches:
             if record is not None:
                 one.promises += ((vote, record),)
                 return True
-            one.lose(local.now, owner, "malformed record")
+            one.lose(local.now, owner, refusals.MALFORMED)
         elif vote.verdict == Verdict.OUTBID:
             local.counters["strong_outbid"] += 1
             local.activity.instruments.on_conflict(one.ask.key)
@@ -444,7 +445,7 @@ class RoundBatches:
         self._remove(batch, rounds)
         for one in rounds:
             if self._local.now >= one.deadline:
-                self._proposer.fail(one, *one.overdue(self._local))
+                self._proposer.fail(one, one.overdue(self._local))
             else:
                 self._proposer.retry(one)
 

@@ -25,6 +25,8 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.registers import writeids
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.messages import Put
 from kvnode.protocol.types import Ballot, Record, Version, WallMillis, expired, time_to_wall
 
@@ -35,8 +37,8 @@ class Choice(Struct, frozen=True, gc=False):
     made: bool = False
     under: Ballot | None = None
     """The proposal of this round by which it was made; None if it was another attempt."""
-    unknown: str = ""
-    """Why nobody can tell, as a sentence."""
+    unknown: Failure | None = None
+    """Why nobody can tell."""
 
 
 NOT_MADE = Choice()
@@ -76,15 +78,11 @@ def choose(
     if ask.author and writeids.has(writes, writeids.of_name(ask.author, ask.number)):
         return Choice(made=True)
     if ask.retry and reaped and time_to_wall(ask.number) <= reaped + 2 * config.CLOCK_AHEAD_MAX_MS:
-        text = "a deletion of this key may have followed, so that nobody remembers this write"
-        return Choice(unknown=text)
+        return Choice(unknown=causes.WRITE_ID_DELETED())
     if ask.author:
         dropped = (bool(proposals) or not first) and ask.number <= writeids.watermark(writes)
     else:
         dropped = bool(proposals) and min(proposals).time <= writeids.watermark(writes)
     if dropped:
-        text = (
-            "so many others wrote the key meanwhile that nobody knows whether this write was made"
-        )
-        return Choice(unknown=text)
+        return Choice(unknown=causes.WRITE_ID_DROPPED())
     return NOT_MADE

@@ -6,7 +6,6 @@ Promises: what is refused here left no trace, and its client is told so. Never: 
 from __future__ import annotations
 
 from kvnode import config
-from kvnode.core.registers.proposal import Refusal
 from kvnode.core.registers.proposer import Proposer
 from kvnode.core.registers.round import Round, no_majority, refuse
 from kvnode.core.registers.rules import name_problem, strong_problem
@@ -15,8 +14,9 @@ from kvnode.core.state.modes import eventual_here
 from kvnode.core.state.ports import Redirect
 from kvnode.core.state.sizes import pair_limit
 from kvnode.core.values.consensus import Poll
-from kvnode.protocol.messages import Error, Get, Put
-from kvnode.protocol.requests import AFTER_DEADLINE
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
+from kvnode.protocol.messages import Get, Put
 from kvnode.protocol.types import Address, NodeId
 
 
@@ -37,7 +37,7 @@ class Intake:
         local, proposer = self._local, self._proposer
         refusal = self._problem(ask)
         if refusal is not None:
-            return refuse(local, client, ask, refusal.error, refusal.text, refusal.hint)
+            return refuse(local, client, ask, refusal)
         poll = local.routes.poll(partition)
         if local.peers.avoided or local.standing.voteless:
             out = [node for node in poll.members if node in local.peers.avoided]
@@ -54,7 +54,7 @@ class Intake:
             one.answers = []
         self._room -= 1
         if (self._room < 0 or ask.key in proposer.lanes.writing) and (why := self._overload(one)):
-            return refuse(local, client, ask, Error.OVERLOADED, why)
+            return refuse(local, client, ask, why)
         return proposer.begin(one)
 
     def _without_majority(
@@ -63,11 +63,12 @@ class Intake:
         local = self._local
         if ask.follow and eventual_here(local, ask.key):
             return self._to_eventual(client, ask, local.now + local.settings.lasts(ask.timeout_ms))
-        text = no_majority(poll.need, poll.members, out)
-        hint = "kvctl check" if local.me in out else "kvctl status"
-        return refuse(local, client, ask, Error.UNAVAILABLE, text, hint)
+        failure = no_majority(poll.need, poll.members, out)
+        if local.me in out:
+            failure = failure.with_hint("kvctl check")
+        return refuse(local, client, ask, failure)
 
-    def _problem(self, ask: Get | Put) -> Refusal | None:
+    def _problem(self, ask: Get | Put) -> Failure | None:
         """What is wrong with the request, or with this node."""
         local = self._local
         limit = local.settings.max_pair_bytes
@@ -75,22 +76,22 @@ class Intake:
             limit = pair_limit(local, ask)
         problem = strong_problem(ask, limit)
         if problem:
-            return Refusal(Error.INVALID, problem, "")
+            return problem
         named = type(ask) is Put and (ask.deadline or ask.author)
         if named and isinstance(ask, Put) and 0 < ask.deadline < local.steady:
-            return Refusal(Error.REFUSED, AFTER_DEADLINE, "")
+            return causes.AFTER_DEADLINE()
         if local.standing.refusal:
-            return Refusal(Error.REFUSED, local.standing.refusal, "kvctl check")
+            return local.standing.refusal
         if named and (problem := name_problem(ask, local.wall, self._named_ms_max)):
-            return Refusal(Error.REFUSED, problem, "try again: the client learns the time anew")
+            return problem
         return None
 
-    def _overload(self, one: Round) -> str:
-        """Why this node has too much to do for one more round; empty if it has not."""
+    def _overload(self, one: Round) -> Failure | None:
+        """Why this node has too much to do for one more round; None if it has not."""
         if self._room < 0:
             self._room = config.STRONG_MAX - self._proposer.load - 1
         if self._room < 0:
-            return f"{config.STRONG_MAX} rounds are under way here"
+            return causes.TOO_MANY_PENDING(limit=config.STRONG_MAX, what="requests in mode strong")
         if isinstance(one.ask, Put) and self._proposer.lanes.full(one):
-            return "too many writes of this key wait here"
-        return ""
+            return causes.KEY_QUEUE_FULL()
+        return None

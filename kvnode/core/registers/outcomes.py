@@ -10,6 +10,7 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.types import Intent
 
 
@@ -24,7 +25,7 @@ class Succeeded(Struct, frozen=True, gc=False):
 class ConditionFailed(Struct, frozen=True, gc=False):
     """The client is told of a conflict."""
 
-    reason: str
+    reason: Failure
     final: bool
     """Whether the condition can never hold again, so that it stops every attempt at this write."""
     fenced: bool = False

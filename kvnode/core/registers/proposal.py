@@ -17,7 +17,6 @@ Never: sends anything.
 
 from __future__ import annotations
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode.core.registers import writeids
@@ -43,35 +42,27 @@ from kvnode.core.registers.safety import assert_decided_once
 from kvnode.core.state.floors import reaped_until
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import is_eventual, was_made_in_eventual
-from kvnode.protocol.messages import Error, Put
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
+from kvnode.protocol.messages import Put
 from kvnode.protocol.redis.kinds import COLLECTIONS
 from kvnode.protocol.redis.pages import plain_bytes_max
 from kvnode.protocol.requests import (
     FENCING_PROTOCOL,
-    LATE_FOR_STRONG,
-    MAYBE_MADE_IN_EVENTUAL,
     can_be_fenced,
 )
 from kvnode.protocol.transactions import ENDINGS, INTENT_WRITES
 from kvnode.protocol.types import Record
 
 
-class Refusal(Struct, frozen=True, gc=False):
-    """Why a request ends with an error, and what to do next."""
-
-    error: Error
-    text: str
-    hint: str = "kvctl status"
-
-
-def proposal_for(local: Local, one: Round, current: Record) -> Record | Refusal:
+def proposal_for(local: Local, one: Round, current: Record) -> Record | Failure:
     """What the owners are to accept; empty if nothing need be. Notes in the round what follows."""
     ask = one.ask
     assert isinstance(ask, Put)
     one.outcome = NO_VERSION
     writes = writeids.listed(current)
     if ask.condition and writeids.has(writes, writeids.fence_of(ask.author, ask.number)):
-        one.outcome = ConditionFailed(CONFLICTS[ask.condition], final=False, fenced=True)
+        one.outcome = ConditionFailed(CONFLICTS[ask.condition](), final=False, fenced=True)
         return current
     if ask.author or one.proposals:
         reaped = 0
@@ -80,12 +71,11 @@ def proposal_for(local: Local, one: Round, current: Record) -> Record | Refusal:
         first = young(ask, local.steady) and not one.maybe_applied
         choice = choose(ask, writes, one.proposals, first=first, reaped=reaped)
         if choice.unknown:
-            return Refusal(Error.INDETERMINATE, choice.unknown)
+            return choice.unknown
         if choice.made:
             return _made(one, ask, current, choice)
         if not first and _predates_restore(local, one, ask):
-            text = "a backup was restored meanwhile, so nobody knows whether this write was made"
-            return Refusal(Error.INDETERMINATE, text)
+            return causes.RESTORED_MEANWHILE()
     if one.newest and meets_eventual_key(one, current):
         one.outcome = Redirected()
         return current or (MISSING,)  # once this is chosen, no earlier proposal can be
@@ -96,9 +86,9 @@ def proposal_for(local: Local, one: Round, current: Record) -> Record | Refusal:
         return _conflict(local, one, ask, current, problem)
     if ask.author and ask.follow:
         if local.outbox.any_records and was_made_in_eventual(local, ask):
-            return Refusal(Error.INDETERMINATE, MAYBE_MADE_IN_EVENTUAL)
+            return causes.MAYBE_MADE_IN_EVENTUAL()
         if ask.hedge_at and _may_be_made_in_eventual(local, ask):
-            return Refusal(Error.REFUSED, LATE_FOR_STRONG)
+            return causes.LATE_FOR_STRONG()
     return _next(local, one, ask, current, writes)
 
 
@@ -109,14 +99,14 @@ def _predates_restore(local: Local, one: Round, ask: Put) -> bool:
 
 
 def _conflict(
-    local: Local, one: Round, ask: Put, current: Record, problem: str
-) -> Record | Refusal:
+    local: Local, one: Round, ask: Put, current: Record, problem: Failure
+) -> Record | Failure:
     """The proposal for a write that was not made, and whose condition fails."""
     final = bool(current) and names_one_version(ask)
     fenced = ask.retry and can_be_fenced(ask) and local.protocol >= FENCING_PROTOCOL
     one.outcome = ConditionFailed(problem, final=final, fenced=fenced)
     if not fenced:
-        return current or Refusal(Error.CONFLICT, problem)
+        return current or problem
     fence = writeids.fence_of(ask.author, ask.number)
     writes = writeids.with_fence(writeids.listed(current), fence, local.cluster_wall)
     return (replace(current[0] if current else MISSING, writes=writes),)
@@ -134,12 +124,11 @@ def meets_eventual_key(one: Round, current: Record) -> bool:
     return is_eventual(current, one.newest) and not (ask.force or ask.function in ENDINGS)
 
 
-def _made(one: Round, ask: Put, current: Record, choice: Choice) -> Record | Refusal:
+def _made(one: Round, ask: Put, current: Record, choice: Choice) -> Record | Failure:
     if choice.under is not None:
         one.reply = one.proposals[choice.under]
     elif ask.function:
-        text = "another attempt has carried this out, and only that one had the answer"
-        return Refusal(Error.INDETERMINATE, text)
+        return causes.REPLY_LOST()
     found, entries = current[0], [writeids.of_name(ask.author, ask.number)]
     entries += [writeids.of_ballot(choice.under)] if choice.under else []
     if found.writes.endswith(tuple(entries)) or choice.under == (found.time, found.actor):
@@ -147,7 +136,7 @@ def _made(one: Round, ask: Put, current: Record, choice: Choice) -> Record | Ref
     return current
 
 
-def _next(local: Local, one: Round, ask: Put, current: Record, writes: bytes) -> Record | Refusal:
+def _next(local: Local, one: Round, ask: Put, current: Record, writes: bytes) -> Record | Failure:
     ballot, wall, limit = one.ballot, local.cluster_wall, local.settings.max_pair_bytes
     if local.caches.budgets:
         limit = local.caches.pair_limit(ask.key)
@@ -160,8 +149,7 @@ def _next(local: Local, one: Round, ask: Put, current: Record, writes: bytes) ->
     if version is None:
         if ask.retry:
             # Its id stays nowhere, so an earlier attempt may still come and find another value.
-            text = "this changes nothing now, but an earlier attempt may yet be carried out"
-            return Refusal(Error.INDETERMINATE, text)
+            return causes.EARLIER_ATTEMPT_PENDING()
         # What one owner alone has accepted could be chosen after this answer. This ends it.
         return current or ((MISSING,) if one.maybe_applied or one.follows_another else ())
     if version.meta in COLLECTIONS and (

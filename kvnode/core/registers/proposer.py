@@ -53,7 +53,7 @@ from kvnode.core.registers.outcomes import (
     Redirected,
     Succeeded,
 )
-from kvnode.core.registers.proposal import Refusal, meets_eventual_key, proposal_for
+from kvnode.core.registers.proposal import meets_eventual_key, proposal_for
 from kvnode.core.registers.reads import RegisterReads
 from kvnode.core.registers.remote import Forward, RemoteWrites
 from kvnode.core.registers.round import (
@@ -85,10 +85,11 @@ from kvnode.core.values.consensus import (
     unpack_ballot,
 )
 from kvnode.core.values.witnesses import CONFIRMED, same_proposal, with_bits
+from kvnode.protocol import causes
 from kvnode.protocol.consensus import ProposeRegisters
-from kvnode.protocol.messages import Error, Get, Got, Put
-from kvnode.protocol.requests import LATE_FOR_STRONG
-from kvnode.protocol.transactions import KEYS_IN_USE, SWAP
+from kvnode.protocol.failures import Failure
+from kvnode.protocol.messages import Get, Got, Put
+from kvnode.protocol.transactions import SWAP
 from kvnode.protocol.types import (
     NO_BALLOT,
     Address,
@@ -272,7 +273,7 @@ class Proposer:
             one.needs_prepare = True
         if one.deadline <= self._local.now:
             one.again_at = one.deadline  # no owner is to blame
-            self.fail(one, *one.overdue(self._local))
+            self.fail(one, one.overdue(self._local))
         elif one.ask.key in self.reserved and type(one.ask) is Put:
             self.open_prepares.yielding.setdefault(one.ask.key, []).append(one)
         elif intent and not one.needs_prepare and blocks(intent, one.writes[0]):
@@ -333,7 +334,7 @@ class Proposer:
         """Carry on the value accepted last, or propose a new one."""
         local = self._local
         if local.standing.refusal:
-            return self.fail(one, Error.REFUSED, local.standing.refusal, "kvctl check")
+            return self.fail(one, local.standing.refusal)
         current = self._current_value(one)
         if current is None:
             return self.prepare(one)
@@ -344,7 +345,7 @@ class Proposer:
             return self._redirect(one)
         proposal = self._proposal(one, current)
         if not isinstance(proposal, tuple):
-            return self.fail(one, proposal.error, proposal.text, proposal.hint)
+            return self.fail(one, proposal)
         if not proposal:
             return self._written([one])
         if proposal is one.record and _has_not_swapped(one) and self._holds_the_same(one):
@@ -370,15 +371,14 @@ class Proposer:
             return as_of(self._local.expires_by, current, one.ballot)
         return current
 
-    def _proposal(self, one: Round, current: Record) -> Record | Refusal:
+    def _proposal(self, one: Round, current: Record) -> Record | Failure:
         try:
             return proposal_for(self._local, one, current)
         except AssertionError:
             raise
         except Exception as bug:  # noqa: BLE001 -- the other rounds of its batch are not to suffer
             self._outbox.soon(partial(_raise, bug), one.ask)
-            text = f"{self._local.me} could not serve this, for a bug in kvnode"
-            return Refusal(Error.INDETERMINATE, text, "kvctl check")
+            return causes.BUG()
 
     def _holds_the_same(self, one: Round) -> bool:
         """Whether this node's own register has the value that a round has found."""
@@ -405,7 +405,7 @@ class Proposer:
                 self._redirect(one)
             else:
                 one.maybe_applied = False  # the old value was chosen, over anything of ours
-                self.fail(one, Error.CONFLICT, outcome.reason)
+                self.fail(one, outcome.reason)
         self._written(written)
 
     def _wait(self, one: Round, intent: Intent, seen: Ballot | None = None) -> None:
@@ -417,7 +417,7 @@ class Proposer:
             local.contention.note_lock(key, intent, local.now)
         one.maybe_applied, one.proposals = False, {}  # the intent was chosen over them
         if type(one.ask) is Put and local.contention.gives_way(intent_of(one.ask), intent):
-            one.answer(local, one.failed(local, Error.OVERLOADED, KEYS_IN_USE, ""))
+            one.answer(local, one.failed(local, causes.KEYS_IN_USE()))
             self._over(one)
             return
         if self.remote.is_remote(one):
@@ -475,14 +475,14 @@ class Proposer:
             self.remote.hand_over(one)
             return self._over(one)
         out = [node for node in poll.members if node in poll.lost]
-        return self.fail(one, Error.UNAVAILABLE, no_majority(poll.need, poll.members, out))
+        return self.fail(one, no_majority(poll.need, poll.members, out))
 
-    def fail(self, one: Round, error: Error, text: str, hint: str = "kvctl status") -> None:
+    def fail(self, one: Round, failure: Failure) -> None:
         """End a round with an error."""
         if one.thorough:
             return  # the next exchange finds its key again
-        failed = one.failed(self._local, error, text, hint)
-        if text != LATE_FOR_STRONG:
+        failed = one.failed(self._local, failure)
+        if failure.cause != causes.LATE_FOR_STRONG:
             self._local.counters["failed_" + failed.error.name.lower()] += 1
         differ = failed.acked > 0 and not one.poll.enough
         if failed.maybe_applied or differ:  # some owners may have what others have not
@@ -526,8 +526,7 @@ class Proposer:
         if not self.busy:
             return
         for one in self.lanes.overdue(now):
-            text = "others wrote this key until its deadline passed"
-            refuse(local, one.client, one.ask, Error.UNAVAILABLE, text)
+            refuse(local, one.client, one.ask, causes.KEY_QUEUE_TIMEOUT())
         while self.open_prepares.yielding:
             self.filling += self.open_prepares.yielding.popitem()[1]
         self._release()

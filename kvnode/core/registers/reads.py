@@ -19,7 +19,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.values.consensus import READ, pack_ballot, reads_in_one_trip, unpack_ballot
 from kvnode.core.values.witnesses import same_proposal
 from kvnode.protocol.consensus import ReadRegister, RegisterRead
-from kvnode.protocol.messages import Error, ReplicaRefused
+from kvnode.protocol.messages import ReplicaRefused
 from kvnode.protocol.types import Millis, NodeId, expired, time_to_wall
 
 
@@ -70,7 +70,7 @@ class RegisterReads:
             record = value_of(local, told.accepted, told.record)
             if why := local.standing.refusal:  # it could not tell whether a value has expired
                 del self.rounds[told.rid]
-                return self._proposer.fail(one, Error.REFUSED, why, "kvctl check")
+                return self._proposer.fail(one, why)
             if record and expired(record[0], local.expires_by) and not record[0].intent:
                 return self._proposer.prepare(self.rounds.pop(told.rid))
             if record is not None:
@@ -126,7 +126,7 @@ class RegisterReads:
             self.in_vain.clear()
         for rid, one in list(self.rounds.items()):
             if now >= one.deadline:
-                self._proposer.fail(self.rounds.pop(rid), *one.overdue(local))
+                self._proposer.fail(self.rounds.pop(rid), one.overdue(local))
             elif one.again_at and now >= one.again_at:
                 del self.rounds[rid]
                 most = config.REREADS_MAX if one.ask.key in writing else config.REREADS

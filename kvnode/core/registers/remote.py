@@ -12,9 +12,10 @@ from msgspec.structs import replace
 
 from kvnode.core.registers.round import Round, refuse
 from kvnode.core.state.local import Local
-from kvnode.protocol.messages import Error, Get, Put
+from kvnode.protocol import causes
+from kvnode.protocol.messages import Get, Put
 from kvnode.protocol.redis.databases import TABLES_HEADER
-from kvnode.protocol.transactions import FORWARDING_PROTOCOL, INTENT_WRITES, KEY_LOCKED, SWAP
+from kvnode.protocol.transactions import FORWARDING_PROTOCOL, INTENT_WRITES, SWAP
 from kvnode.protocol.types import STRONG, Address, NodeId
 
 Forward = Callable[[Address, Get | Put, Collection[NodeId]], None]
@@ -70,7 +71,7 @@ class RemoteWrites:
         for each in (one, *one.riders):
             left = each.deadline - local.now
             if left < 1:
-                refuse(local, each.client, each.ask, Error.UNAVAILABLE, KEY_LOCKED, "kvctl status")
+                refuse(local, each.client, each.ask, causes.KEY_LOCKED())
             else:
                 put = replace(each.ask, timeout_ms=int(left))
                 self._forward(each.client, put, one.poll.agreed)

@@ -31,8 +31,9 @@ from kvnode.core.values.consensus import (
     unpack_ballot,
 )
 from kvnode.core.values.witnesses import merged
-from kvnode.protocol import events
+from kvnode.protocol import causes, events, refusals
 from kvnode.protocol.consensus import KeyVote, RegisterRead
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.messages import Answer, Error, Failed, Get, Got, Put, Story, Written
 from kvnode.protocol.types import (
     MAJORITY,
@@ -157,7 +158,7 @@ class Round(Struct, gc=False):
         longest = min(longest, config.REGISTER_BACKOFF_MS_MAX)
         self.again_at = local.now + 1 + local.rng.random() * longest
 
-    def overdue(self, local: Local) -> tuple[Error, str]:
+    def overdue(self, local: Local) -> Failure:
         """The deadline has passed: avoid the owners that let it pass, and return the error. An owner
         that was asked only just now is not to blame.
         """
@@ -166,7 +167,7 @@ class Round(Struct, gc=False):
                 if node != local.me and local.peers.timed_out(node, self.asked, local.now):
                     local.event(events.PEER_TIMED_OUT(node=node))
         error = Error.INDETERMINATE if isinstance(self.ask, Get) else Error.UNAVAILABLE
-        return error, "the deadline passed before a majority of the owners answered"
+        return causes.MAJORITY_TIMEOUT().with_error(error)
 
     def check(self, now: Millis) -> None:
         """What must hold between turns. Raises AssertionError."""
@@ -183,7 +184,13 @@ class Round(Struct, gc=False):
         """Add an owner's answer to the story, if the client asked for one."""
         if self.answers is not None:
             self.answers.append(
-                Answer(node=node, kind="owner", ok=ok, ms=round(now - self.started, 3), told=told)
+                Answer(
+                    node=node,
+                    kind="owner",
+                    ok=ok,
+                    ms=round(now - self.started, 3),
+                    told=refusals.state_of(told),
+                )
             )
 
     @property
@@ -235,23 +242,20 @@ class Round(Struct, gc=False):
             True,
         )
 
-    def failed(self, local: Local, error: Error, text: str, hint: str) -> Failed:
+    def failed(self, local: Local, failure: Failure) -> Failed:
         """The answer to an operation that was given up. Its outcome is unknown if the write may
         have been made.
         """
-        if self.maybe_applied:
-            error = Error.INDETERMINATE
+        error = Error.INDETERMINATE if self.maybe_applied else failure.error
         unsure = error == Error.INDETERMINATE and isinstance(self.ask, Put)
         final = fenced = False
         if error == Error.CONFLICT and isinstance(self.outcome, ConditionFailed):
             final = self.outcome.final
             fenced = self.outcome.fenced
-        return Failed(
-            rid=self.ask.rid,
-            epoch=local.routes.epoch,
-            error=error,
-            message=text,
-            hint=hint,
+        return Failed.of(
+            failure.with_error(error),
+            self.ask.rid,
+            local.routes.epoch,
             maybe_applied=self.maybe_applied or unsure or (repeated(self.ask) and not final),
             acked=len(self.poll.agreed) if self.phase == ACCEPT else 0,
             need=self.poll.need,
@@ -297,7 +301,7 @@ class Proposing(Protocol):
     def hopeless(self, one: Round) -> None:
         """Too few owners are left."""
 
-    def fail(self, one: Round, error: Error, text: str, hint: str = "kvctl status") -> None:
+    def fail(self, one: Round, failure: Failure) -> None:
         """End with an error."""
 
 
@@ -344,13 +348,10 @@ def value_of(local: Local, accepted: Ballot, blob: bytes) -> Record | None:
     return record
 
 
-def no_majority(need: int, owners: tuple[NodeId, ...], out: list[NodeId]) -> str:
-    """Why no majority can be reached, as a sentence."""
+def no_majority(need: int, owners: tuple[NodeId, ...], out: list[NodeId]) -> Failure:
+    """Why no majority can be reached."""
     who = ", ".join(sorted(out)) or "too many"
-    return (
-        f"mode strong needs {need} of the {len(owners)} owners: {who} cannot be reached or may not "
-        f"vote"
-    )
+    return causes.NO_MAJORITY(need=need, owners=len(owners), nodes=who)
 
 
 def repeated(ask: Get | Put) -> bool:
@@ -358,17 +359,8 @@ def repeated(ask: Get | Put) -> bool:
     return isinstance(ask, Put) and ask.retry
 
 
-def refuse(
-    local: Local, client: Address, ask: Get | Put, error: Error, text: str, hint: str = ""
-) -> None:
+def refuse(local: Local, client: Address, ask: Get | Put, failure: Failure) -> None:
     """Refuse a request that was not begun, and so left no trace."""
-    local.counters["refused_" + error.name.lower()] += 1
-    failed = Failed(
-        rid=ask.rid,
-        epoch=local.routes.epoch,
-        error=error,
-        message=text,
-        hint=hint,
-        maybe_applied=repeated(ask),
-    )
+    local.counters["refused_" + failure.error.name.lower()] += 1
+    failed = Failed.of(failure, ask.rid, local.routes.epoch, maybe_applied=repeated(ask))
     local.outbox.send(client, failed)

@@ -7,15 +7,17 @@ Never: a default that is not written in docs/cli.md "Data".
 from __future__ import annotations
 
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.protocol.context import BadContext, decode_context
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.limits import pair_problem
 from kvnode.protocol.messages import Condition, Get, Put
 from kvnode.protocol.redis.databases import context_key
 from kvnode.protocol.types import DEFAULT, MAJORITY, Record, WallMillis, time_to_wall
 
 CONFLICTS = {
-    Condition.ABSENT: "the key exists",
-    Condition.MATCH: "the key has changed since that context",
+    Condition.ABSENT: causes.KEY_EXISTS,
+    Condition.MATCH: causes.KEY_CHANGED,
 }
 
 
@@ -29,57 +31,55 @@ def young(ask: Put, steady: int) -> bool:
     return fresh and not (ask.retry or ask.forwarded or 0 < ask.hedge_at < steady)
 
 
-def name_problem(ask: Get | Put, wall: WallMillis, oldest_ms: int) -> str:
-    """Why a register could not tell whether this write was made, by the time in its name; empty if
+def name_problem(ask: Get | Put, wall: WallMillis, oldest_ms: int) -> Failure | None:
+    """Why a register could not tell whether this write was made, by the time in its name; None if
     it can. oldest_ms: how old the name of a write may be.
     """
     if isinstance(ask, Get) or not ask.author:
-        return ""
+        return None
     age = wall - time_to_wall(ask.number)
     if age < -2 * config.CLOCK_AHEAD_MAX_MS:
-        ahead = f"this write was named {-age // 1000} s ahead of the time"
-        return f"{ahead}: a register would never forget it"
+        return causes.WRITE_ID_AHEAD(seconds=-age // 1000)
     if age > oldest_ms:
-        late = f"this write was named {age // 1000} s ago"
-        return f"{late}: a register may have forgotten whether it was made"
-    return ""
+        return causes.WRITE_ID_TOO_OLD(seconds=age // 1000)
+    return None
 
 
 _MAJORITIES = DEFAULT, MAJORITY
 
 
-def strong_problem(ask: Get | Put, limit: int) -> str:
-    """What is wrong with a request in mode `strong`; empty if it can be served."""
+def strong_problem(ask: Get | Put, limit: int) -> Failure | None:
+    """What is wrong with a request in mode `strong`; None if it can be served."""
     if (ask.w if isinstance(ask, Put) else ask.r) not in _MAJORITIES:
-        return "mode strong always asks a majority of the owners: leave r and w out"
+        return causes.STRONG_WITH_QUORUM()
     if type(ask) is not Put:
-        return ""
+        return None
     if ask.siblings:
-        return "mode strong keeps no siblings"
+        return causes.STRONG_WITH_SIBLINGS()
     if ask.function and (ask.value is not None or ask.expires_at or ask.ttl_ms or ask.condition):
-        return "a function makes the value, and judges it, by itself"
+        return causes.FUNCTION_WITH_VALUE()
     if ask.context and ask.condition != Condition.MATCH:
-        return "in mode strong a context is a condition: give it as if_match (--if-match)"
+        return causes.STRONG_WITH_CONTEXT()
     if ask.condition and ask.condition == Condition.MATCH:
         try:
             decode_context(context_key(ask.key), ask.context)
         except BadContext as error:
-            return str(error)
+            return causes.BAD_CONTEXT(problem=error)
     if ask.value is None and not ask.meta and len(ask.key) <= limit:
-        return ""
+        return None
     return pair_problem(ask, limit)
 
 
-def strong_condition_problem(ask: Put, current: Record) -> str:
-    """Why a conditional put must not change a register with this value; empty if it may."""
+def strong_condition_problem(ask: Put, current: Record) -> Failure | None:
+    """Why a conditional put must not change a register with this value; None if it may."""
     if ask.condition == Condition.ABSENT and any(v.value is not None for v in current):
-        return CONFLICTS[Condition.ABSENT]
+        return causes.KEY_EXISTS()
     if ask.condition == Condition.MATCH:
         seen = decode_context(context_key(ask.key), ask.context)
         there = [version for version in current if version.time]  # a lock alone is no change
         if not all(seen.get(v.actor) == v.time for v in there) or (seen and not there):
-            return CONFLICTS[Condition.MATCH]
-    return ""
+            return causes.KEY_CHANGED()
+    return None
 
 
 def names_one_version(ask: Put) -> bool:

@@ -14,9 +14,10 @@ from kvnode import config
 from kvnode.core.registers.intents import intent_of
 from kvnode.core.registers.round import ITSELF, Round, refuse
 from kvnode.core.state.local import Local
+from kvnode.protocol import causes
 from kvnode.protocol.consensus import WantRegister
-from kvnode.protocol.messages import Error, Get, Put
-from kvnode.protocol.transactions import HOLD, INTENT_WRITES, KEY_LOCKED, SWAP, URGENT
+from kvnode.protocol.messages import Get, Put
+from kvnode.protocol.transactions import HOLD, INTENT_WRITES, SWAP, URGENT
 from kvnode.protocol.types import Intent, Millis, NodeId, Time, WallMillis
 
 Settle = Callable[[bytes, Intent, bool], None]
@@ -69,12 +70,11 @@ class Waiters:
 
         A restore refuses all of them: once it has dropped the write ids, their outcome is unknown.
         """
-        until, error, text, hint = local.now, Error.UNAVAILABLE, KEY_LOCKED, "kvctl status"
-        if local.standing.restoring:
-            until, error, text, hint = inf, Error.REFUSED, local.standing.refusal, "kvctl check"
-        for one in self.overdue(until):
+        restoring = local.standing.restoring
+        cause = causes.RESTORE_UNFINISHED if restoring else causes.KEY_LOCKED
+        for one in self.overdue(inf if restoring else local.now):
             if one.client != ITSELF:
-                refuse(local, one.client, one.ask, error, text, hint)
+                refuse(local, one.client, one.ask, cause())
         for key, intent in self.impatient(local.now).items():
             settle(key, intent, any(_wounds(one, intent) for one in self._rounds.get(key, ())))
 

@@ -30,7 +30,7 @@ from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.local import Local
 from kvnode.core.values.versions import Mint
 from kvnode.protocol.messages import BatchAnswer, Put, WriteBatch, Written
-from kvnode.protocol.replication import STALE_EPOCH
+from kvnode.protocol.refusals import STALE_EPOCH
 from kvnode.protocol.types import LOCAL, Address, Millis, NodeId
 
 Minted = tuple[Address, Put, Mint, bool]

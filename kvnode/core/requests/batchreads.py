@@ -49,7 +49,8 @@ from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import ListOutcome
 from kvnode.core.state.routes import Routes
-from kvnode.protocol.messages import Error, Failed, Get, Got, ReadBatch, ReadBatchAnswer
+from kvnode.protocol import causes
+from kvnode.protocol.messages import Failed, Get, Got, ReadBatch, ReadBatchAnswer
 from kvnode.protocol.replication import FETCHING_PROTOCOL, ForeignKeys, LogPosition
 from kvnode.protocol.types import DEFAULT, MAJORITY, STRONG, Address, Millis, NodeId
 
@@ -416,10 +417,8 @@ class BatchReads:
             waited = local.now > batch.started
             return self._read_in_full(client, with_time_left(get, left) if waited else get)
         local.counters["failed_indeterminate"] += 1
-        text = "the deadline passed while this node stood still"
-        return self._outbox.send(
-            client, Failed(get.rid, local.routes.epoch, Error.INDETERMINATE, text)
-        )
+        failed = Failed.of(causes.NODE_PAUSED(), get.rid, local.routes.epoch)
+        return self._outbox.send(client, failed)
 
     # ---- lists -----------------------------------------------------------------------------
 

@@ -8,22 +8,24 @@ from __future__ import annotations
 
 from kvnode.core.state.local import Local
 from kvnode.core.values.store import Unreadable
+from kvnode.protocol import causes
 from kvnode.protocol.context import BadContext, decode_context, join
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.messages import Put
 from kvnode.protocol.redis.databases import context_key
 from kvnode.protocol.types import AUTHOR_BIT, Actor, Past, Time
 
 
-def past_named(local: Local, ask: Put) -> tuple[Past | None, str]:
+def past_named(local: Local, ask: Put) -> tuple[Past | None, Failure | None]:
     """The past that a put's context names, or what is wrong with the context."""
     try:
         past = decode_context(context_key(ask.key), ask.context or ask.replaces)
     except BadContext as error:
-        return None, str(error)
+        return None, causes.BAD_CONTEXT(problem=error)
     ahead = {actor: time for actor, time in past.items() if _beyond(local, actor, time)}
     if ahead and not _known(local, ask.key, ahead):
-        return None, "this context names a time more than a minute ahead: it is not one of ours"
-    return past, ""
+        return None, causes.CONTEXT_AHEAD()
+    return past, None
 
 
 def with_name(past: Past, put: Put) -> Past:

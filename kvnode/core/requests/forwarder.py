@@ -24,18 +24,15 @@ from kvnode.core.requests.rules import anew, overdue, patience_ms
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.local import Local
 from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
-from kvnode.protocol import events
+from kvnode.protocol import causes, events
 from kvnode.protocol.authors import Author
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Written, safe_to_retry
 from kvnode.protocol.ranking import HedgeDelay
 from kvnode.protocol.requests import (
-    AFTER_DEADLINE,
     FENCING_PROTOCOL,
     HEDGING_PROTOCOL,
-    LATE_FOR_STRONG,
-    STOPPING,
     can_be_fenced,
-    no_local_owner,
     second_round,
     to_register,
     wants_local,
@@ -108,7 +105,7 @@ class Forwarder:
         local = self._local
         request = Forwarded(client, ask, local.now + local.settings.lasts(ask.timeout_ms))
         if refusal := self._refusal(ask):
-            return self._fail(request, *refusal)
+            return self._fail(request, refusal)
         if type(ask) is Put:
             if ask.hedge_at and local.protocol < HEDGING_PROTOCOL:
                 # An older owner could not tell that it is late.
@@ -120,20 +117,20 @@ class Forwarder:
             return self._attempt(request, owner)
         return self._go_on(request)
 
-    def _refusal(self, ask: Get | Put) -> tuple[Error, str] | None:
+    def _refusal(self, ask: Get | Put) -> Failure | None:
         local = self._local
         routes = local.routes
         longest = local.settings.write_deadline_ms
         if type(ask) is Put and overdue(ask, local.steady, local.wall, longest):
-            return Error.REFUSED, AFTER_DEADLINE
+            return causes.AFTER_DEADLINE()
         if not routes.is_member:
-            return Error.REFUSED, f"{local.me} is no member of this cluster: ask one that is"
+            return causes.NOT_A_MEMBER(node=local.me)
         if ask.forwarded:
-            return Error.REFUSED, f"{local.me} does not own this key at epoch {routes.epoch}"
+            return causes.NOT_AN_OWNER(node=local.me, epoch=routes.epoch)
         if len(self._pending) >= config.PENDING_MAX:
-            return Error.OVERLOADED, f"{config.PENDING_MAX} requests are being forwarded here"
+            return causes.TOO_MANY_PENDING(limit=config.PENDING_MAX, what="forwarded requests")
         if wants_local(ask) and not routes.in_rack(routes.owners[routes.partition(ask.key)]):
-            return Error.REFUSED, no_local_owner(routes.rack)
+            return causes.NO_LOCAL_OWNER(rack=routes.rack)
         return None
 
     def _untried(self, request: Forwarded) -> list[NodeId]:
@@ -172,7 +169,7 @@ class Forwarder:
         if owner is None or (ask.mode == STRONG and owner in local.peers.avoided):
             unsure = request.maybe_applied and type(ask) is Put
             error = Error.INDETERMINATE if unsure else Error.UNAVAILABLE
-            return self._fail(request, error, "no owner of this key can be reached")
+            return self._fail(request, causes.NO_OWNER().with_error(error))
         return self._attempt(request, owner)
 
     def _anew(self, request: Forwarded) -> Get | Put:
@@ -228,7 +225,7 @@ class Forwarder:
         peers = local.peers
         peers.served[sender] = request.sent
         if type(reply) is Failed:
-            if reply.message == LATE_FOR_STRONG and type(request.ask) is Put:
+            if reply.cause == causes.LATE_FOR_STRONG and type(request.ask) is Put:
                 return self._on_strong_key(request, request.ask, sender, reply)
             if reply.final and type(request.ask) is Put and can_be_fenced(request.ask):
                 return self._on_final_conflict(request, request.ask, reply)
@@ -291,7 +288,7 @@ class Forwarder:
         if first and failed.error == Error.CONFLICT and local.protocol >= HEDGING_PROTOCOL:
             # That attempt has left no trace, and all the others that its owner doubts are ours.
             failed = replace(failed, maybe_applied=False)
-        stops = failed.message == STOPPING
+        stops = failed.cause == causes.STOPPING
         by_others = request.maybe_applied
         request.maybe_applied |= failed.maybe_applied and not stops
         if request.attempts:
@@ -315,11 +312,11 @@ class Forwarder:
             del self._pending[rid]
         request.attempts.clear()
 
-    def _fail(self, request: Forwarded, error: Error, why: str) -> None:
+    def _fail(self, request: Forwarded, failure: Failure) -> None:
         local, ask = self._local, request.ask
         self._close(request)
-        maybe = type(ask) is Put and (error == Error.INDETERMINATE or ask.retry)
-        failed = Failed(ask.rid, local.routes.epoch, error, why, "kvctl status", maybe)
+        maybe = type(ask) is Put and (failure.error == Error.INDETERMINATE or ask.retry)
+        failed = Failed.of(failure, ask.rid, local.routes.epoch, maybe_applied=maybe)
         local.outbox.send(request.client, failed)
 
     # ---- what goes wrong -------------------------------------------------------------------
@@ -375,8 +372,7 @@ class Forwarder:
             elif type(ask) is Put and ask.function in INTENT_WRITES:
                 # Any other write waits: the owner may live and go on until the deadline. A client
                 # that was answered earlier would send its next write, and this one could undo that.
-                why = f"{peer} was lost while it coordinated the write"
-                self._fail(request, Error.INDETERMINATE, why)
+                self._fail(request, causes.COORDINATOR_LOST(node=peer))
 
     def on_tick(self, now: Millis) -> None:
         """Ask a second owner where the first is late, and end what is overdue."""
@@ -395,7 +391,7 @@ class Forwarder:
         for owner in owners:
             if self._local.peers.timed_out(owner, request.sent, now):
                 self._local.event(events.FORWARD_TIMED_OUT(node=owner))
-        self._fail(request, Error.INDETERMINATE, f"{', '.join(owners)} did not answer in time")
+        self._fail(request, causes.TIMEOUT(node=", ".join(owners)))
 
     def _hedge(self, request: Forwarded, now: Millis) -> None:
         """Ask a second owner within the budget. Silent owners are replaced whatever that costs."""

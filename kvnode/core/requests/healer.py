@@ -30,9 +30,9 @@ from kvnode.core.state.unseen import unseen_bytes
 from kvnode.core.values.damage import LOST_LEAVES
 from kvnode.core.values.store import GONE, Unreadable
 from kvnode.core.values.versions import ABSENT, NEVER, Held, merge_held
-from kvnode.protocol import events
+from kvnode.protocol import causes, events, refusals
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.messages import (
-    Error,
     Failed,
     Get,
     Put,
@@ -40,7 +40,7 @@ from kvnode.protocol.messages import (
     ReplicaRead,
 )
 from kvnode.protocol.redis.databases import key_text
-from kvnode.protocol.replication import UNREADABLE
+from kvnode.protocol.refusals import UNREADABLE
 from kvnode.protocol.types import EVENTUAL, Address, Millis, NodeId
 
 NOBODY: Address = b""
@@ -108,9 +108,9 @@ class Healer:
         out = ", ".join(p for p in peers if p in self._local.peers.avoided and p not in gone)
         if out or not peers:
             self._wait_for_waiver(ask.key)
-            missing = f"{out} cannot be reached" if out else "there is no other owner"
-            text = f"this owner's copy of the key is damaged, and {missing}"
-            return self._refuse(client, ask, text)
+            if out:
+                return self._refuse(client, ask, causes.DAMAGED_SOURCE_UNREACHABLE(nodes=out))
+            return self._refuse(client, ask, causes.DAMAGED_WITHOUT_SOURCE())
         return self._open(self._quorum(client, ask.rid, ask.key, peers, ask), ask.timeout_ms)
 
     def _quorum(
@@ -145,10 +145,10 @@ class Healer:
         )
         local.members.ask(inquiry)
 
-    def _refuse(self, client: Address, ask: Put, text: str, hint: str = "kvctl status") -> None:
+    def _refuse(self, client: Address, ask: Put, failure: Failure) -> None:
         local = self._local
         local.counters["refused_unavailable"] += 1
-        failed = Failed(ask.rid, local.routes.epoch, Error.UNAVAILABLE, text, hint, ask.retry)
+        failed = Failed.of(failure, ask.rid, local.routes.epoch, maybe_applied=ask.retry)
         local.outbox.send(client, failed)
 
     def waive(self, silent: frozenset[NodeId]) -> set[int]:
@@ -183,9 +183,9 @@ class Healer:
             return
         quorum.done = True
         if out := self._merge(quorum, inquiry):
-            self._give_up(quorum, f"this owner's copy of the key is damaged, and {out}")
+            self._give_up(quorum, causes.DAMAGED_SOURCE_FAILED(reasons=out))
         elif not self._may_replace(quorum):
-            self._give_up(quorum, "most copies of the key are damaged")
+            self._give_up(quorum, causes.MOST_COPIES_DAMAGED())
         else:
             self._replace(quorum)
             if put is not None:
@@ -204,16 +204,16 @@ class Healer:
                 quorum.held = merge_held(quorum.held, read.record) if read.record else quorum.held
             except msgspec.MsgspecError:
                 self._local.counters["malformed_records"] += 1
-                out[owner] = "malformed record"
+                out[owner] = refusals.MALFORMED
                 continue
             digest = merge_held(None, read.record).digest if read.record else ABSENT
             quorum.seen = [*(quorum.seen or ()), (owner, digest)]
-        return ", ".join(f"{owner} has not told its own ({why})" for owner, why in out.items())
+        return ", ".join(f"{owner} ({refusals.sentence_of(why)})" for owner, why in out.items())
 
-    def _give_up(self, quorum: GetQuorum, why: str) -> None:
+    def _give_up(self, quorum: GetQuorum, failure: Failure) -> None:
         """There is no healing now. It begins anew when the copy is met again."""
         if quorum.then is not None:
-            self._refuse(quorum.client, quorum.then, why, "kvctl check")
+            self._refuse(quorum.client, quorum.then, failure)
         if not self._restore(quorum):
             self._wait_for_waiver(quorum.key)
 

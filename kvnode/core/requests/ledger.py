@@ -19,10 +19,11 @@ from kvnode.core.requests.rules import overdue
 from kvnode.core.state.deadlines import NO_TIMER, Deadlines
 from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
-from kvnode.protocol import events
-from kvnode.protocol.messages import Error, Failed, Get, Put, Story
-from kvnode.protocol.replication import RECOVERING
-from kvnode.protocol.requests import AFTER_DEADLINE, wants_local
+from kvnode.protocol import causes, events, refusals
+from kvnode.protocol.failures import Failure
+from kvnode.protocol.messages import Failed, Get, Put, Story
+from kvnode.protocol.refusals import RECOVERING
+from kvnode.protocol.requests import wants_local
 from kvnode.protocol.types import EVENTUAL, QUORUM, Address, Millis, NodeId
 
 ME = NodeId("")
@@ -82,9 +83,7 @@ class Ledger(Generic[Q]):
                 if self._local.peers.timed_out(peer, quorum.started, now):
                     self._local.event(events.PEER_TIMED_OUT(node=peer))
             if not quorum.done:
-                self.fail(
-                    quorum, Error.INDETERMINATE, "the deadline passed before enough owners answered"
-                )
+                self.fail(quorum, causes.QUORUM_TIMEOUT())
             ended.append((rid, quorum))
         return ended
 
@@ -122,23 +121,19 @@ class Ledger(Generic[Q]):
         nobody.
         """
         if not quorum.done and quorum.hopeless:
-            local, who = self._local, f"{node}: {why}"
+            local, letter, need = self._local, self._letter, quorum.need
             unsure = quorum.mode == QUORUM and not local.standing.counts(
                 local.routes.partition(quorum.key)
             )
             if unsure:
-                who = (
-                    f"{local.me} does not count for quorum reads of this key yet, and too few "
-                    f"others can answer"
-                )
-            # Only `check` tells how long that lasts, and how an operator ends it.
-            hint = "kvctl check" if unsure or why == RECOVERING else "kvctl status"
-            self.fail(
-                quorum,
-                Error.UNAVAILABLE,
-                f"{self._letter}={quorum.need} cannot be met: {who}",
-                hint,
-            )
+                failure = causes.COORDINATOR_RECOVERING(letter=letter, need=need, node=local.me)
+            else:
+                reason = refusals.sentence_of(why)
+                failure = causes.OWNER_FAILED(letter=letter, need=need, node=node, reason=reason)
+            if why == RECOVERING:
+                # Only `check` tells how long that lasts, and how an operator ends it.
+                failure = failure.with_hint("kvctl check")
+            self.fail(quorum, failure)
         self.close_if_finished(rid, quorum)
 
     def cut_off(
@@ -162,27 +157,25 @@ class Ledger(Generic[Q]):
         if can >= need:
             return False
         out = ", ".join(p for p in owners if p in local.peers.avoided)
-        message = f"{letter}={need} cannot be met: {out} cannot be reached"
-        self.refuse(client, ask, Error.UNAVAILABLE, message, "kvctl status", need=need)
+        failure = causes.OWNERS_UNREACHABLE(letter=letter, need=need, nodes=out)
+        self.refuse(client, ask, failure, need=need)
         return True
 
     # ---- bad news --------------------------------------------------------------------------
 
-    def fail(self, quorum: Q, error: Error, message: str, hint: str = "kvctl status") -> None:
+    def fail(self, quorum: Q, failure: Failure) -> None:
         """A request that was begun will not succeed."""
         assert not quorum.done
         quorum.done = True
-        self._local.counters["failed_" + error.name.lower()] += 1
+        self._local.counters["failed_" + failure.error.name.lower()] += 1
         if not quorum.client:
             return  # the node asked for itself (healing): there is nobody to tell
         ask = quorum.request
         wrote = isinstance(quorum, PutQuorum) or (isinstance(ask, Put) and ask.retry)
-        failed = Failed(
-            rid=quorum.rid,
-            epoch=self._local.routes.epoch,
-            error=error,
-            message=message,
-            hint=hint,
+        failed = Failed.of(
+            failure,
+            quorum.rid,
+            self._local.routes.epoch,
             maybe_applied=wrote,
             acked=quorum.have,
             need=quorum.need,
@@ -194,24 +187,16 @@ class Ledger(Generic[Q]):
         self,
         client: Address,
         ask: Get | Put,
-        error: Error,
-        message: str,
-        hint: str = "",
+        failure: Failure,
         *,
         volatile: bool = False,
         need: int = 0,
     ) -> None:
         """A request that was not begun: this try left no trace, but one before it may have."""
-        self._local.counters["refused_" + error.name.lower()] += 1
+        self._local.counters["refused_" + failure.error.name.lower()] += 1
         tried = isinstance(ask, Put) and ask.retry
-        failed = Failed(
-            rid=ask.rid,
-            epoch=self._local.routes.epoch,
-            error=error,
-            message=message,
-            hint=hint,
-            maybe_applied=tried,
-            need=need,
+        failed = Failed.of(
+            failure, ask.rid, self._local.routes.epoch, maybe_applied=tried, need=need
         )
         self._local.outbox.reply(client, failed, volatile=volatile)
 
@@ -224,13 +209,12 @@ class Ledger(Generic[Q]):
         if type(ask) is Put and overdue(
             ask, local.steady, local.wall, local.settings.write_deadline_ms
         ):
-            text = AFTER_DEADLINE
-            self.refuse(client, ask, Error.REFUSED, text)
+            self.refuse(client, ask, causes.AFTER_DEADLINE())
         elif local.standing.refusal:
-            self.refuse(client, ask, Error.REFUSED, local.standing.refusal, "kvctl check")
+            self.refuse(client, ask, local.standing.refusal)
         elif full or len(self.quorums) >= config.PENDING_MAX:
-            text = f"{config.PENDING_MAX} requests are in flight here"
-            self.refuse(client, ask, Error.OVERLOADED, text)
+            failure = causes.TOO_MANY_PENDING(limit=config.PENDING_MAX, what="requests")
+            self.refuse(client, ask, failure)
         else:
             return False
         return True

@@ -37,6 +37,7 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from kvnode.core.values.versions import Held, Mint
+from kvnode.protocol import refusals
 from kvnode.protocol.messages import Answer, Condition, Get, Hinted, Put
 from kvnode.protocol.requests import wants_local
 from kvnode.protocol.types import EVENTUAL, Address, Millis, NodeId, Record, Version
@@ -294,7 +295,13 @@ class Quorum(Struct, gc=False):
         """Add an answer to the story, if the client asked for one."""
         if self.answers is not None:
             self.answers.append(
-                Answer(node=node, kind=kind, ok=ok, ms=round(now - self.started, 3), told=told)
+                Answer(
+                    node=node,
+                    kind=kind,
+                    ok=ok,
+                    ms=round(now - self.started, 3),
+                    told=refusals.state_of(told),
+                )
             )
 
 

@@ -43,9 +43,9 @@ from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.state.room import record_fits
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import ABSENT, DAMAGED, Held, as_read, merge_held
+from kvnode.protocol import causes, refusals
 from kvnode.protocol.messages import (
     Answer,
-    Error,
     Get,
     Got,
     Put,
@@ -55,7 +55,7 @@ from kvnode.protocol.messages import (
     ReplicaRefused,
     ReplicaSame,
 )
-from kvnode.protocol.replication import RECOVERING
+from kvnode.protocol.refusals import RECOVERING
 from kvnode.protocol.requests import wants_local
 from kvnode.protocol.types import EVENTUAL, QUORUM, Address, Millis, NodeId
 
@@ -119,7 +119,7 @@ class Reader:
         """
         need, problem = needed_in_each(needed_r, ask, ask.r, len(peers) + 1, self._local.routes)
         if problem:
-            return self.ledger.refuse(client, ask, Error.INVALID, problem)
+            return self.ledger.refuse(client, ask, problem)
         if self.ledger.turned_away(client, ask):
             return None
         return self.read(client, ask, peers, need, None)
@@ -130,7 +130,7 @@ class Reader:
         """
         need, problem = needed_r(ask.r, ask.mode, len(owners))
         if problem:
-            return self.ledger.refuse(client, ask, Error.INVALID, problem)
+            return self.ledger.refuse(client, ask, problem)
         if self.ledger.turned_away(client, ask) or self.ledger.cut_off(
             client, ask, owners, need, "r"
         ):
@@ -290,7 +290,7 @@ class Reader:
             merged = merge_held(quorum.held, read.record) if read.record else quorum.held
         except msgspec.MsgspecError:
             self._local.counters["malformed_records"] += 1
-            return self._replace(read.rid, quorum, sender, "malformed record")
+            return self._replace(read.rid, quorum, sender, refusals.MALFORMED)
         told = "value" if read.record else "absent"
         self._local.peers.served[sender] = quorum.started
         if quorum.count(sender):
@@ -319,8 +319,7 @@ class Reader:
             self._call_last(rid, quorum)
         if not quorum.done and quorum.lost and quorum.hopeless:
             # A fallback took no owner's place: it has nothing of the key.
-            text = f"r={quorum.need} cannot be met: {quorum.have} of the replicas could tell"
-            self.ledger.fail(quorum, Error.UNAVAILABLE, text)
+            self.ledger.fail(quorum, causes.TOO_FEW_REPLIES(need=quorum.need, have=quorum.have))
         if quorum.finished:
             del self._quorums[rid]
             if quorum.seen is not None:

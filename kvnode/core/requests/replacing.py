@@ -12,7 +12,9 @@ from kvnode import config
 from kvnode.core.requests.rules import there_before
 from kvnode.core.values.echoes import stands_over
 from kvnode.core.values.versions import Held, covers
+from kvnode.protocol import causes
 from kvnode.protocol.context import join
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.messages import Put
 from kvnode.protocol.types import (
     AUTHOR_BIT,
@@ -74,19 +76,16 @@ def _covers_more(version: Version, write: Version) -> bool:
 
 def past_of_late(
     put: Put, record: Record, past: Past | None, clocks_apart: int
-) -> tuple[Past | None, str]:
+) -> tuple[Past | None, Failure | None]:
     """What a late attempt may cover, or why it must not be made now. past: what it has read or names."""
     if is_blind(put) and _may_be_forgotten(put, record):
-        return (
-            None,
-            f"this write is late: {config.AUTHORS_MAX} or more clients have written its key since",
-        )
+        return None, causes.WRITE_OVERTAKEN(count=config.AUTHORS_MAX)
     if past is None:
         past = there_before(record, put, clocks_apart)
     if past is None:
         most = config.BESIDE_LATE_MAX + 1
-        return None, f"this write is late: {most} or more later ones of its key stand side by side"
-    return past, ""
+        return None, causes.WRITE_BESIDE_SIBLINGS(count=most)
+    return past, None
 
 
 def _may_be_forgotten(put: Put, record: Record) -> bool:

@@ -19,10 +19,9 @@ from kvnode.core.requests.replacing import versions_beyond
 from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import strong_here
-from kvnode.core.state.room import DISK_FULL, record_fits
+from kvnode.core.state.room import record_fits
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import ABSENT, NEVER, Held, merge_held
-from kvnode.protocol.backup.restores import UNFINISHED
 from kvnode.protocol.faults import LOSE_WRITES, Fault, lost_marker
 from kvnode.protocol.messages import (
     BatchAnswer,
@@ -34,7 +33,18 @@ from kvnode.protocol.messages import (
     WriteBatch,
     WriteReplica,
 )
-from kvnode.protocol.replication import BUSY, RECOVERING, STALE_EPOCH, STRONG_KEY, UNREADABLE
+from kvnode.protocol.refusals import (
+    BUSY,
+    DEADLINE_PASSED,
+    DISK_FULL,
+    MALFORMED,
+    NOT_OWNER,
+    RECOVERING,
+    RESTORING,
+    STALE_EPOCH,
+    STRONG_KEY,
+    UNREADABLE,
+)
 from kvnode.protocol.requests import HEDGING_PROTOCOL
 from kvnode.protocol.types import NodeId
 
@@ -77,7 +87,7 @@ class Replica:
         """Compare digests; answer `Same`, or with the record."""
         outbox = self._outbox
         if self._local.standing.restoring and ask.digest != NEVER:  # repairs go on
-            return outbox.send(sender, ReplicaRefused(ask.rid, UNFINISHED))
+            return outbox.send(sender, ReplicaRefused(ask.rid, RESTORING))
         try:
             held = outbox.read(ask.key)
         except Unreadable:
@@ -108,7 +118,7 @@ class Replica:
     def on_write_batch(self, sender: NodeId, order: WriteBatch) -> None:
         """Merge each record; answer when they are durable."""
         local, keys = self._local, order.keys
-        refusal = UNFINISHED if local.standing.restoring else self._late(order)
+        refusal = RESTORING if local.standing.restoring else self._late(order)
         partitions, since = local.routes.partitions(keys), local.routes.since
         epochs, follow = order.epochs, set(order.follow)
         if len(keys) > 1:
@@ -138,13 +148,13 @@ class Replica:
         if order.deadline >= self._local.steady:
             return ""
         self._local.counters["late_writes"] += 1
-        return "its deadline has passed"
+        return DEADLINE_PASSED
 
     def _merge(self, key: bytes, partition: int, record: bytes, follow: bool) -> Held | str:
         """Merge a record into this node's copy. Returns what is held now, or why it was refused."""
         local, outbox = self._local, self._outbox
         if partition not in local.routes.held:
-            return f"not an owner at epoch {local.routes.epoch}"
+            return NOT_OWNER
         strong = outbox.any_registers and strong_here(local, key)
         if strong and follow:
             return STRONG_KEY
@@ -158,7 +168,7 @@ class Replica:
             return self._damaged(key)
         except msgspec.MsgspecError:
             local.counters["malformed_records"] += 1
-            return "malformed record"
+            return MALFORMED
         if local.store.fullness and not record_fits(local, key, record):
             return DISK_FULL
         if merged is not held:
@@ -205,7 +215,7 @@ class Replica:
     def on_scan_replica(self, sender: NodeId, ask: ScanReplica) -> None:
         """One page of what is held, in byte order."""
         if self._local.standing.restoring and not ask.strays:
-            return self._outbox.send(sender, ReplicaRefused(ask.rid, UNFINISHED))
+            return self._outbox.send(sender, ReplicaRefused(ask.rid, RESTORING))
         try:
             part = part_of(self._local, ask)
         except Unreadable as error:

@@ -14,7 +14,9 @@ import msgspec
 from kvnode import config
 from kvnode.core.values.echoes import met
 from kvnode.core.values.versions import Mint, covers, live
+from kvnode.protocol import causes
 from kvnode.protocol.context import join
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.messages import Condition, Get, Put, Scan
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import (
@@ -34,38 +36,36 @@ from kvnode.protocol.types import (
 
 
 @lru_cache(config.VOTES_KEPT)
-def needed_r(asked: int, mode: int, owners: int) -> tuple[int, str]:
+def needed_r(asked: int, mode: int, owners: int) -> tuple[int, Failure | None]:
     """How many replicas a get must hear, or what is wrong with its `r`."""
     need, problem = _resolve(asked, mode, owners, "r")
     floor = owners - majority(owners) + 1
     if not problem and mode == QUORUM and need < floor:
-        return (
-            0,
-            f"mode quorum needs r >= {floor} of {owners} owners, so that reads and writes overlap",
-        )
+        return 0, causes.READ_QUORUM_TOO_SMALL(least=floor, owners=owners)
     return need, problem
 
 
 @lru_cache(config.VOTES_KEPT)
-def needed_w(asked: int, mode: int, owners: int) -> tuple[int, str]:
+def needed_w(asked: int, mode: int, owners: int) -> tuple[int, Failure | None]:
     """How many replicas a put must reach, or what is wrong with its `w`."""
     need, problem = _resolve(asked, mode, owners, "w")
     if not problem and mode == QUORUM and need < majority(owners):
-        return 0, f"mode quorum needs w >= {majority(owners)} of {owners} owners, a majority"
+        return 0, causes.WRITE_QUORUM_TOO_SMALL(least=majority(owners), owners=owners)
     return need, problem
 
 
-def _resolve(asked: int, mode: int, owners: int, letter: str) -> tuple[int, str]:
+def _resolve(asked: int, mode: int, owners: int, letter: str) -> tuple[int, Failure | None]:
     """For the quorum `local`, `owners` are those in the rack."""
     if asked == LOCAL and mode != EVENTUAL:
-        return 0, f"{letter}=local needs mode eventual"
+        return 0, causes.LOCAL_NEEDS_EVENTUAL(letter=letter)
     if asked in (DEFAULT, MAJORITY, LOCAL):
-        return majority(owners), ""
+        return majority(owners), None
     if asked == ALL:
-        return owners, ""
+        return owners, None
     if 1 <= asked <= owners:
-        return asked, ""
-    return 0, f"{letter}={asked} is not possible: this key has {owners} owner{'s' * (owners > 1)}"
+        return asked, None
+    counted = "1 owner" if owners == 1 else f"{owners} owners"
+    return 0, causes.QUORUM_TOO_LARGE(letter=letter, asked=asked, owners=counted)
 
 
 Asked = TypeVar("Asked", Get, Get | Put, Scan)
@@ -158,17 +158,17 @@ def there_before(record: Record, ask: Put, apart_ms: int) -> Past | None:
     return None if crowded else join(before)
 
 
-def condition_problem(ask: Put, record: Record, past: Past | None, wall: int) -> str:
-    """Why a conditional put must not go ahead; empty when it may."""
+def condition_problem(ask: Put, record: Record, past: Past | None, wall: int) -> Failure | None:
+    """Why a conditional put must not go ahead; None when it may."""
     if ask.condition == Condition.NONE or applied(record, ask):
-        return ""
+        return None
     if ask.condition == Condition.ABSENT and live(record, wall):
-        return "the key exists"
+        return causes.KEY_EXISTS()
     if ask.condition == Condition.MATCH and not all(
         covers(past or {}, v) or met(past or {}, v) for v in record
     ):
-        return "the key has changed since that context"
-    return ""
+        return causes.KEY_CHANGED()
+    return None
 
 
 def applied(record: Record, ask: Put) -> bool:
@@ -180,25 +180,15 @@ def applied(record: Record, ask: Put) -> bool:
     return ask.author != 0 and join(record).get(ask.author, 0) == ask.number
 
 
-def mint_problem(mint: Mint) -> tuple[str, str]:
-    """Why a new version must not be kept, and what to do; empty when it may."""
+def mint_problem(mint: Mint) -> Failure | None:
+    """Why a new version must not be kept; None when it may."""
     if mint.repeated:
-        return "", ""
+        return None
     if mint.siblings > config.SIBLINGS_MAX:
-        text = (
-            f"the key has {mint.siblings - 1} siblings, the most a put may leave is "
-            f"{config.SIBLINGS_MAX}"
-        )
-        return text, "get the key and put with its context"
-    if len(mint.version.past) > config.CLOCK_ENTRIES_MAX + config.AUTHORS_MAX:
-        text = (
-            f"the key was written under {len(mint.version.past)} actors since all its owners last "
-            f"agreed"
-        )
-        return text, "kvctl repair run; kvctl check tells which owner is missing"
+        return causes.TOO_MANY_SIBLINGS(count=mint.siblings - 1, limit=config.SIBLINGS_MAX)
+    most = config.CLOCK_ENTRIES_MAX + config.AUTHORS_MAX
+    if len(mint.version.past) > most:
+        return causes.VECTOR_CLOCK_TOO_LARGE(count=len(mint.version.past), limit=most)
     if mint.version.time > TIME_MAX:
-        return (
-            "the key names a time at the end of the clock: no later one can be minted",
-            "put under another key",
-        )
-    return "", ""
+        return causes.TIMESTAMP_EXHAUSTED()
+    return None

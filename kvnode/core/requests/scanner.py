@@ -27,13 +27,14 @@ from kvnode.core.state.dispatch import Handled, from_client, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.members import WHOLE_RING, Inquiry, Wait
 from kvnode.core.state.spans import LIVE_PROTOCOL
-from kvnode.core.values.damage import loss_text
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held, as_read, held_of, merge_held, with_register
-from kvnode.protocol.messages import Error, Failed, ReplicaScanned, Row, Scan, Scanned, ScanReplica
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
+from kvnode.protocol.messages import Failed, ReplicaScanned, Row, Scan, Scanned, ScanReplica
 from kvnode.protocol.redis.databases import MARK, STORED, client_key, scan_range, split_key
 from kvnode.protocol.redis.pages import is_readable_while_locked, without_values
-from kvnode.protocol.replication import UNREADABLE
+from kvnode.protocol.refusals import UNREADABLE
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import ALL, Address, Millis, NodeId, Record, Version, decode_record
 
@@ -86,13 +87,11 @@ class Scanner:
         """Ask every member for its next page."""
         local = self._local
         if local.standing.restoring and not ask.strays:
-            failed = Failed(ask.rid, local.routes.epoch, Error.REFUSED, local.standing.refusal)
+            failed = Failed.of(causes.RESTORE_UNFINISHED(), ask.rid, local.routes.epoch)
             return local.outbox.send(client, failed)
         if self._pages >= config.SCANS_MAX:
-            text = f"{config.SCANS_MAX} scans are being gathered here"
-            return local.outbox.send(
-                client, Failed(ask.rid, local.routes.epoch, Error.OVERLOADED, text)
-            )
+            failure = causes.TOO_MANY_PENDING(limit=config.SCANS_MAX, what="scans")
+            return local.outbox.send(client, Failed.of(failure, ask.rid, local.routes.epoch))
         timeout = min(ask.timeout_ms or local.settings.deadline_ms, config.WRITE_DEADLINE_MAX_MS)
         page = ScanPage(client, ask, local.now + timeout)
         after, prefix, _ = scan_range(ask.db, ask.after, ask.prefix)
@@ -157,16 +156,7 @@ class Scanner:
         outbox, epoch = self._local.outbox, self._local.routes.epoch
         gap = self._gap(page)
         if gap:
-            for member, what in sorted(page.damage.items()):
-                gap += f"; {what} is damaged on {member}"
-            failed = Failed(
-                rid=page.ask.rid,
-                epoch=epoch,
-                error=Error.UNAVAILABLE,
-                message=gap,
-                hint="kvctl status",
-            )
-            return outbox.send(page.client, failed)
+            return outbox.send(page.client, Failed.of(gap, page.ask.rid, epoch))
         shown = partial(_for_client, page.ask)
         if page.ask.strays:
             return outbox.send(page.client, shown(_strays(page)))
@@ -174,30 +164,28 @@ class Scanner:
             reply, locked = self._merge(page)
         except msgspec.MsgspecError:
             self._local.counters["malformed_records"] += 1
-            failed = Failed(
-                page.ask.rid, epoch, Error.UNAVAILABLE, "a member sent a malformed record"
-            )
+            failed = Failed.of(causes.MALFORMED_RECORD(), page.ask.rid, epoch)
             return outbox.send(page.client, failed)
         if locked:
             return self._settle(page.client, reply, locked, shown, page.deadline)
         return outbox.reply(page.client, shown(reply), volatile=page.volatile)
 
-    def _gap(self, page: ScanPage) -> str:
-        """The first partition, or key, of which fewer than R owners told, as a sentence; empty if
-        none.
-        """
+    def _gap(self, page: ScanPage) -> Failure | None:
+        """The failure for the first partition, or key, for which fewer than R owners have answered."""
+        damage = "".join(
+            f"; {what} is damaged on {node}" for node, what in sorted(page.damage.items())
+        )
         owners_of, told = self._local.routes.owners, page.told
         lost = {node: part.lost for node, part in told.items() if part.lost}
         if lost or not self._local.routes.known <= told.keys():
             for partition, owners in enumerate(owners_of):
                 need = _need(page.ask.r, owners)
                 if len(owners) == 1 and partition in lost.get(owners[0], ()):
-                    return loss_text(owners[0], partition)
+                    return causes.ONLY_COPY_LOST(node=owners[0], partition=partition)
                 out = [o for o in owners if o not in told or partition in lost.get(o, ())]
                 if len(owners) - len(out) < need:
-                    return (
-                        f"r={need} cannot be met in partition {partition}: {', '.join(out)} did "
-                        f"not answer"
+                    return causes.PARTITION_UNAVAILABLE(
+                        need=need, partition=partition, nodes=", ".join(out), damage=damage
                     )
         bound = _bound(page)
         for key in sorted(
@@ -212,11 +200,10 @@ class Scanner:
                 if o not in told or partition in told[o].lost or key in told[o].damaged
             ]
             if len(owners) - len(out) < need:
-                return (
-                    f"r={need} cannot be met for {key!r}: {', '.join(out)} cannot read it, or did "
-                    f"not answer"
+                return causes.ROW_UNAVAILABLE(
+                    need=need, key=key, nodes=", ".join(out), damage=damage
                 )
-        return ""
+        return None
 
     def _waits_for_lock(self, ask: Scan, key: bytes, version: Version) -> bool:
         if version.intent is None or version.intent.committed:

@@ -11,12 +11,13 @@ from collections.abc import Callable
 from kvnode.core.requests.quorum import Quorum, Side
 from kvnode.core.requests.rules import needed_r
 from kvnode.core.state.routes import Routes
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.messages import Get, Put
 from kvnode.protocol.requests import wants_local
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import LOCAL, NodeId
 
-Needed = Callable[[int, int, int], tuple[int, str]]
+Needed = Callable[[int, int, int], tuple[int, Failure | None]]
 """`needed_r` or `needed_w`: how many votes are needed of a number of owners, or what is wrong."""
 
 
@@ -42,7 +43,7 @@ def set_sides(
 
 def needed_in_each(
     needed: Needed, ask: Get | Put, asked: int, owners: int, routes: Routes
-) -> tuple[int, str]:
+) -> tuple[int, Failure | None]:
     """How many votes are needed of the present owners, or what is wrong with the number for them or
     for the next owners.
     """
@@ -50,7 +51,7 @@ def needed_in_each(
         return needed(asked, ask.mode, owners)
     sides = counted_sides(routes, routes.partition(ask.key), local=asked == LOCAL)
     found = [needed(asked, ask.mode, len(side)) for side in sides]
-    return found[0][0], next((problem for _, problem in found if problem), "")
+    return found[0][0], next((problem for _, problem in found if problem), None)
 
 
 def needed_by(ask: Get | Put, owners: int) -> int:

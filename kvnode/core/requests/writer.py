@@ -58,20 +58,21 @@ from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.state.sizes import pair_limit
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held, Mint, Minter
+from kvnode.protocol import causes, refusals
 from kvnode.protocol.authors import Author, sibling_author
 from kvnode.protocol.context import decode_context, encode_context, join
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.limits import pair_problem
 from kvnode.protocol.messages import (
     BatchAnswer,
     Condition,
-    Error,
     HintKept,
     Put,
     ReplicaRefused,
     Written,
 )
 from kvnode.protocol.redis.databases import context_key
-from kvnode.protocol.replication import STRONG_KEY
+from kvnode.protocol.refusals import STRONG_KEY
 from kvnode.protocol.requests import HEDGING_PROTOCOL, second_round
 from kvnode.protocol.ring import Partition, majority
 from kvnode.protocol.types import (
@@ -141,7 +142,7 @@ class Writer:
             return None
         need, past, problem = self._judge(ask, len(peers) + 1)
         if problem:
-            return ledger.refuse(client, ask, Error.INVALID, problem)
+            return ledger.refuse(client, ask, problem)
         if local.peers.avoided and ledger.cut_off(client, ask, peers, need, "w"):
             return None
         if reads:
@@ -162,17 +163,16 @@ class Writer:
         ledger = self.ledger
         need, past, problem = self._judge(ask, len(owners))
         if problem:
-            return ledger.refuse(client, ask, Error.INVALID, problem)
+            return ledger.refuse(client, ask, problem)
         if ledger.turned_away(client, ask):
             return None
         if ledger.cut_off(client, ask, owners, need, "w"):
             return None
         if ask.condition != Condition.NONE:
-            text = "the condition cannot be judged: no owner of this key can be reached"
-            return ledger.refuse(client, ask, Error.UNAVAILABLE, text, "kvctl status", need=need)
+            return ledger.refuse(client, ask, causes.CONDITION_NEEDS_OWNER(), need=need)
         return self._write(client, ask, owners, need, past, self._local.now, owned=False)
 
-    def _judge(self, ask: Put, owners: int) -> tuple[int, Past | None, str]:
+    def _judge(self, ask: Put, owners: int) -> tuple[int, Past | None, Failure | None]:
         """How many votes of so many owners a put needs and the past it names, or what is wrong with
         it.
         """
@@ -181,9 +181,9 @@ class Writer:
         if (ask.context or ask.replaces) and not problem:
             past, problem = past_named(self._local, ask)
         if ask.number > self._local.clock.latest_name:
-            problem = "the name of this write is dated minutes ahead, by this node's clock"
+            problem = causes.WRITE_ID_INVALID()
         if ask.function and not ask.others:
-            problem = "a function needs mode strong, in which a key has one value"
+            problem = causes.FUNCTION_NEEDS_STRONG()
         return need, past, problem or pair_problem(ask, pair_limit(self._local, ask))
 
     def on_read(self, read: GetQuorum, ask: Put) -> None:
@@ -191,10 +191,7 @@ class Writer:
         seen.
         """
         if read.heal and read.held is None:
-            text = "this owner's copy of the key is damaged, and no other owner has one"
-            return self.ledger.refuse(
-                read.client, ask, Error.UNAVAILABLE, text, "kvctl explain KEY"
-            )
+            return self.ledger.refuse(read.client, ask, causes.DAMAGED_WITHOUT_SOURCE())
         record = read.held.record() if read.held is not None else ()
         # The context was judged when the request came; by now the wall clock may have been set
         # back.
@@ -202,10 +199,7 @@ class Writer:
         past = decode_context(context_key(ask.key), token) if token else None
         failed = condition_problem(ask, record, past, self._local.cluster_wall)
         if failed:
-            hint = "kvctl get KEY shows what is there now"
-            return self.ledger.refuse(
-                read.client, ask, Error.CONFLICT, failed, hint, volatile=read.volatile
-            )
+            return self.ledger.refuse(read.client, ask, failed, volatile=read.volatile)
         if reads_first(ask) and (past is None or ask.condition == Condition.ABSENT):
             blind = ask.mode == EVENTUAL and ask.condition == Condition.NONE and ask.author
             late_one = blind and late(ask, self._local.steady, self._local.wall)
@@ -266,7 +260,7 @@ class Writer:
             quorum.lose(peer)
             self._stand_ins.keep(rid, quorum, peer, None if batch.owned else put[2].held)
         if not batch.owned:
-            self.ledger.settle(rid, quorum, local.me, "there is no room for more hints")
+            self.ledger.settle(rid, quorum, local.me, refusals.HINTS_FULL)
 
     def _mint(
         self, client: Address, ask: Put, held: Held | None, past: Past | None, *, owned: bool
@@ -275,15 +269,14 @@ class Writer:
         local = self._local
         volatile = self._outbox.volatile or not owned
         if local.standing.refusal:  # the clock was set while this put waited for others
-            text = local.standing.refusal
-            self.ledger.refuse(client, ask, Error.REFUSED, text, "kvctl check", volatile=volatile)
+            self.ledger.refuse(client, ask, local.standing.refusal, volatile=volatile)
             return None
         if past is None and ask.siblings:
             past = {}
         elif held is not None and late(ask, local.steady, local.wall):
-            past, text = past_of_late(ask, held.record(), past, local.clocks_apart)
-            if text:
-                self.ledger.refuse(client, ask, Error.OVERLOADED, text, volatile=volatile)
+            past, problem = past_of_late(ask, held.record(), past, local.clocks_apart)
+            if problem:
+                self.ledger.refuse(client, ask, problem, volatile=volatile)
                 return None
         author, number = ask.author, ask.number
         if not author and past is None and owned and local.protocol >= HEDGING_PROTOCOL:
@@ -314,9 +307,9 @@ class Writer:
             local.counters["second_rounds"] += 1
         if self._minter.pruned:
             local.counters["clock_entries_pruned"] = self._minter.pruned
-        problem, hint = mint_problem(mint)
+        problem = mint_problem(mint)
         if problem:
-            self.ledger.refuse(client, ask, Error.CONFLICT, problem, hint, volatile=volatile)
+            self.ledger.refuse(client, ask, problem, volatile=volatile)
             return None
         return mint
 
@@ -429,7 +422,7 @@ class Writer:
                 self._quorums[rid].beside += decode_record(beyond)
             except MsgspecError:
                 self._local.counters["malformed_records"] += 1
-                refusal = "malformed record"
+                refusal = refusals.MALFORMED
         if refusal:
             return self._on_refused(owner, ReplicaRefused(rid, refusal))
         return self._on_own_written(rid) if owner == ME else self._on_written(owner, rid)
@@ -461,8 +454,7 @@ class Writer:
         if not quorum.done and quorum.lost and quorum.hopeless:
             # An owner was out when the record left, and a hint for it is no vote: nobody makes up
             # the number.
-            text = f"w={quorum.need} cannot be met: {quorum.have} replicas hold it"
-            self.ledger.fail(quorum, Error.UNAVAILABLE, text)
+            self.ledger.fail(quorum, causes.TOO_FEW_COPIES(need=quorum.need, have=quorum.have))
         if quorum.finished:
             assert quorum.done
             del self._quorums[rid]
@@ -547,7 +539,7 @@ class Writer:
             return False
         past = ({} if ask.context else version.past) | {version.actor: version.time}
         mint = self._minter.mint(held, past, None)
-        if mint_problem(mint)[0]:
+        if mint_problem(mint):
             return False
         self._outbox.write(key, mint.held)
         self.batches.resend(self.ledger.rids.next(), quorum.peers, key, mint.held.blob)

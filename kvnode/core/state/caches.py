@@ -17,7 +17,6 @@ from kvnode.protocol.redis.databases import HEADERS, split_key
 from kvnode.protocol.types import Millis
 
 RESTORED = "restored-caches"
-UNDECLARED = "too few members have told this node which databases are caches"
 
 
 class Caches:

@@ -19,11 +19,11 @@ from typing import NamedTuple
 from kvnode import config
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.outbox import Outbox
-from kvnode.protocol.messages import Error, Failed, Got, Stale, Written
-from kvnode.protocol.requests import NO_MEMORY
+from kvnode.protocol import causes
+from kvnode.protocol.messages import Failed, Got, Stale, Written
 from kvnode.protocol.types import Address, Millis
 
-OUT_OF_MEMORY = Failed(0, 0, Error.OVERLOADED, NO_MEMORY)
+OUT_OF_MEMORY = Failed.of(causes.NO_MEMORY())
 UNLIMITED = 1 << 60
 
 

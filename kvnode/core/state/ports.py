@@ -11,7 +11,8 @@ from typing import Protocol, TypeAlias
 from msgspec import Struct
 
 from kvnode.core.values.versions import Held
-from kvnode.protocol.messages import Change, Error, Get, Put
+from kvnode.protocol.failures import Failure
+from kvnode.protocol.messages import Change, Get, Put
 from kvnode.protocol.notifications import Publication
 from kvnode.protocol.ring import Member, Partition, Ring
 from kvnode.protocol.topology import AskFile, Purpose, SpanFile
@@ -27,7 +28,7 @@ class Publishes(Protocol):
     staged: dict[Hashable, Sequence[Publication]]
     """Transaction under way -> the messages that it publishes if it commits."""
 
-    def refusal(self) -> tuple[Error, str] | None:
+    def refusal(self) -> Failure | None:
         """Why no message may be staged now; None if one may."""
         ...
 
@@ -93,7 +94,7 @@ class Chooser(Protocol):
         ...
 
     def propose(
-        self, ring: Ring, timeout_ms: Millis, then: Callable[[Error | None, str], None]
+        self, ring: Ring, timeout_ms: Millis, then: Callable[[Failure | None], None]
     ) -> None:
         """Have this ring chosen; `then` is told why it was not, or None and nothing."""
         ...
@@ -134,11 +135,11 @@ class Newcomers(Protocol):
         """One of them, as it would be a member."""
         ...
 
-    def problem_with(self, member: Member) -> str:
+    def problem_with(self, member: Member) -> Failure | None:
         """Why it cannot be let in."""
         ...
 
-    def lag_of(self, member: Member) -> str:
+    def lag_of(self, member: Member) -> Failure | None:
         """Why it must wait a moment."""
         ...
 

@@ -12,9 +12,6 @@ from kvnode.protocol.redis.kinds import HEAD_KINDS, PAGE
 from kvnode.protocol.redis.pages import kind_of, size_in
 from kvnode.protocol.types import Record, decode_record
 
-DISK_FULL = "its disk is full"
-"""The reason with which a replica refuses."""
-
 
 def payload(register: Record) -> int:
     """The size of a register's value, or of what its intent would write if that is larger."""

@@ -17,6 +17,7 @@ each field has one mechanism that writes it.
 from __future__ import annotations
 
 from kvnode.protocol.backup.restores import RestoreProgress
+from kvnode.protocol.failures import Failure
 
 
 class Standing:
@@ -82,9 +83,9 @@ class Standing:
         """Until when peers may well store intents that this node has staged."""
         self.no_staging_until = 0.0
         """Until when it stages none, because an older kvctl is taking a backup."""
-        self.refusal = ""
-        """Why this node coordinates no requests now; empty in good times."""
-        self._reasons: dict[str, str] = {}
+        self.refusal: Failure | None = None
+        """Why this node coordinates no requests now; None in good times."""
+        self._reasons: dict[str, Failure] = {}
 
     def counts(self, partition: int) -> bool:
         """Whether this node counts for `quorum` reads: it has all that it acknowledged."""
@@ -109,8 +110,8 @@ class Standing:
         """Partitions in which this disk may have lost a vote, and must learn what others hold."""
         return self.voteless - self.unheard
 
-    def refuse(self, kind: str, why: str) -> bool:
-        """Coordinate no requests, for this reason. An empty `why` ends it. True if that is new.
+    def refuse(self, kind: str, why: Failure | None) -> bool:
+        """Coordinate no requests, for this reason. None ends it. True if that is new.
 
         kind: names the reason, as several may hold at once.
         """
@@ -118,7 +119,7 @@ class Standing:
         self._reasons.pop(kind, None)
         if why:
             self._reasons[kind] = why
-        self.refusal = next(iter(self._reasons.values()), "")
+        self.refusal = next(iter(self._reasons.values()), None)
         return news
 
     def check_invariants(self) -> None:

@@ -19,6 +19,8 @@ from kvnode.core.state.dispatch import Handled
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Turn
 from kvnode.core.tasks.scheduler import Coroutine, Future, Tasks
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.faults import Fault
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Transact
 from kvnode.protocol.transactions import KeyStep
@@ -102,7 +104,7 @@ class CoreApi:
             raise
         except Exception as bug:  # noqa: BLE001 -- it is reported when the next turn begins
             self.local.outbox.soon(partial(_raise, bug), None)
-            value = self.errors.of_bug(f"{self.local.me} could not serve this, for a bug in kvnode")
+            value = self.errors.of_bug(causes.BUG().sentence)
         then(value)
 
     def spawn(self, coroutine: Coroutine[Any]) -> Future:
@@ -124,14 +126,14 @@ class CoreApi:
         while not self.local.budget.admits(Background.TABLES):
             yield self.sleep(config.TICK_MS)
 
-    def unavailable(self, why: str) -> Exception:
+    def unavailable(self, failure: Failure) -> Exception:
         """The error for a request that too few owners can answer."""
-        return self.errors.of_failure(Failed(0, 0, Error.UNAVAILABLE, why))
+        return self.errors.of_failure(Failed.of(failure.with_error(Error.UNAVAILABLE)))
 
     def left(self, deadline: Millis) -> int:
         """The time until a deadline. Raises an error if there is none."""
         if deadline - self.local.now < 1:
-            raise self.unavailable("the owners did not answer before the deadline")
+            raise self.unavailable(causes.OWNERS_TIMEOUT())
         return int(deadline - self.local.now)
 
     def get(self, key: bytes, deadline: Millis) -> Coroutine[Version]:

@@ -18,10 +18,10 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
-from kvnode.core.functions.replies import over_budget
 from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.local import Local
-from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Transact, Written
+from kvnode.protocol import causes
+from kvnode.protocol.messages import Failed, Get, Got, Put, Transact, Written
 from kvnode.protocol.types import Millis
 
 T = TypeVar("T")
@@ -160,15 +160,14 @@ class Tasks:
             task.received += len(answer.reply)
         limit = self._local.settings.max_transaction_bytes
         if task.received > limit:
-            task.failure = Failed(0, 0, Error.INVALID, over_budget(limit).text.removeprefix("ERR "))
+            task.failure = Failed.of(causes.TRANSACTION_OVER_BUDGET(limit=limit))
 
     def on_tick(self, now: Millis) -> None:
         """Serve the timers, and give up the requests whose answers are lost."""
         while self._timers and (self._timers[0][0] <= now or self._timers[0][2].done):
             heappop(self._timers)[2].resolve()
         for rid in [rid for rid, task in self._asked.items() if task.given_up <= now]:
-            text = "this node did not answer its own request"
-            self.on_answer(Failed(rid, 0, Error.INDETERMINATE, text, maybe_applied=True))
+            self.on_answer(Failed.of(causes.INTERNAL_TIMEOUT(), rid, maybe_applied=True))
 
     @property
     def wake_at(self) -> Millis:

@@ -26,8 +26,9 @@ from kvnode.core.state.local import Local
 from kvnode.core.topology.decree import Decree
 from kvnode.core.topology.heldring import pending_ring
 from kvnode.core.topology.speakers import name_of
-from kvnode.protocol import events
+from kvnode.protocol import causes, events
 from kvnode.protocol.eventtype import Occurrence
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.topology import ClaimAddress, ClaimRefused, RingTold
 from kvnode.protocol.types import Millis, NodeId
@@ -100,11 +101,8 @@ class Addresses:
         self._refuse_clients()
 
     def _refuse_clients(self) -> None:
-        why = (
-            f"{self._local.me} waits to move to {self._address}: a majority of the members must be "
-            "up at their known addresses"
-        )
-        self._local.standing.refuse("address", why if self.displaced else "")
+        why = causes.ADDRESS_PENDING(node=self._local.me, address=self._address)
+        self._local.standing.refuse("address", why if self.displaced else None)
 
     # ---- what arrives ----------------------------------------------------------------------
 
@@ -222,9 +220,9 @@ class Addresses:
             following = readdressed(ring, wanted)
             self._decree.propose(following, config.DECISION_MS_MAX, self._decided, voters)
 
-    def _decided(self, error: Error | None, why: str) -> None:
-        if error not in (None, Error.CONFLICT):
-            self._tell_once(events.ADDRESS_CHANGE_WAITS(reason=why))
+    def _decided(self, why: Failure | None) -> None:
+        if why is not None and why.error != Error.CONFLICT:
+            self._tell_once(events.ADDRESS_CHANGE_WAITS(reason=why.sentence))
 
     def _tell_once(self, event: Occurrence) -> None:
         if event != self._told:

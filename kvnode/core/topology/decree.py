@@ -38,6 +38,8 @@ from kvnode.core.values.consensus import (
     Poll,
     poll_of,
 )
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.replication import ReplicaRefused
 from kvnode.protocol.ring import Ring, majority
 from kvnode.protocol.topology import (
@@ -48,10 +50,9 @@ from kvnode.protocol.topology import (
     DecreePromised,
 )
 from kvnode.protocol.types import NO_BALLOT, Ballot, Millis, NodeId
-from kvnode.protocol.wire import Error
 
-Then = Callable[[Error | None, str], None]
-"""Told why a ring was not chosen, or may not have been; None and nothing if it was."""
+Then = Callable[[Failure | None], None]
+"""Told why a ring was not chosen, or may not have been; None if it was."""
 
 
 class Proposal(Struct, gc=False):
@@ -110,16 +111,13 @@ class Decree:
         local = self._local
         members = voters or local.routes.members
         if self._proposal is not None:
-            return then(Error.CONFLICT, "another change is being decided by way of this node")
+            return then(causes.CHANGE_IN_PROGRESS())
         if ring.epoch != local.routes.epoch + 1:
-            return then(
-                Error.CONFLICT,
-                f"it was made from epoch {ring.epoch - 1}, and this is epoch {local.routes.epoch}",
-            )
+            return then(causes.CHANGE_OUTDATED(planned=ring.epoch - 1, epoch=local.routes.epoch))
         need = majority(len(members))
         reach = len([m for m in members if m not in local.peers.suspected])
         if reach < need:
-            return then(Error.UNAVAILABLE, self._minority(reach, need))
+            return then(self._minority(reach, need))
         value = msgspec.msgpack.encode(ring)
         deadline = local.now + min(timeout_ms, config.BALLOT_LIFE_MS)
         self._proposal = Proposal(
@@ -127,10 +125,10 @@ class Decree:
         )
         return self._prepare(self._proposal)
 
-    def _minority(self, reach: int, need: int) -> str:
+    def _minority(self, reach: int, need: int) -> Failure:
         of = len(self._local.routes.members)
-        return (
-            f"{self._local.me} reaches {reach} of {of} members, and {need} must agree to a change"
+        return causes.CHANGE_NEEDS_MAJORITY(
+            node=self._local.me, reachable=reach, members=of, need=need
         )
 
     def _prepare(self, one: Proposal) -> None:
@@ -226,35 +224,24 @@ class Decree:
         self._proposal = None
         assert ring.epoch >= one.ring.epoch, f"epoch {ring.epoch} ends a later proposal"
         if ring == one.ring:
-            one.then(None, "")
+            one.then(None)
         elif ring.epoch == one.ring.epoch:
-            one.then(
-                Error.CONFLICT, f"another change was decided first: this is epoch {ring.epoch}"
-            )
+            one.then(causes.CHANGE_LOST_RACE(epoch=ring.epoch))
         else:
-            one.then(
-                Error.INDETERMINATE,
-                f"the cluster went on to epoch {ring.epoch}: see whether it is in it",
-            )
+            one.then(causes.CHANGE_OUTCOME_UNKNOWN(epoch=ring.epoch))
 
     def _give_up(self, one: Proposal) -> None:
         """The deadline has passed. The ring may still be chosen, if another proposer finds it."""
         self._proposal = None
         reach = len(one.poll.agreed | one.poll.outbid)
-        said = "" if one.poll.enough else f": {reach} of {len(one.poll.members)} members answered"
-        text = f"it was not decided in time{said}; {one.poll.need} must agree"
-        if one.voteless:
-            text += (
-                f". Up, but may have lost votes: {', '.join(sorted(one.voteless))}. Such a member "
-                f"casts none until a majority of the others has sent it theirs, or until `kvctl "
-                f"repair waive` gives up the members that are down"
-            )
-        if len(one.poll.members) - len(one.voteless) < one.poll.need:
-            text += (
-                ". The others are too few: stop the members with new disks, then "
-                "`kvctl cluster force-remove` them"
-            )
-        one.then(Error.INDETERMINATE, text)
+        members, need = len(one.poll.members), one.poll.need
+        voteless = ", ".join(sorted(one.voteless))
+        if members - len(one.voteless) < need:
+            one.then(causes.CHANGE_VOTES_LOST(need=need, nodes=voteless))
+        elif voteless:
+            one.then(causes.CHANGE_LACKS_VOTES(need=need, nodes=voteless))
+        else:
+            one.then(causes.CHANGE_TIMEOUT(answered=reach, members=members, need=need))
 
     # ---- rings and time --------------------------------------------------------------------
 

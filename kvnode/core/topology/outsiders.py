@@ -11,7 +11,8 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.state.local import Local
-from kvnode.protocol import events
+from kvnode.protocol import causes, events
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.ring import Member
 from kvnode.protocol.topology import Knock, RingTold
 from kvnode.protocol.types import Millis, NodeId
@@ -48,32 +49,26 @@ class Outsiders:
         seen = self._seen.get(NodeId(node))
         return seen.knock.member if seen is not None else None
 
-    def problem_with(self, member: Member) -> str:
-        """Why an outsider cannot be let in; empty if it can. It must be up and empty."""
+    def problem_with(self, member: Member) -> Failure | None:
+        """Why an outsider cannot be let in; None if it can. It must be up and empty."""
         seen = self._seen.get(member.id)
         if seen is None:
-            return f"{member.id} has not been heard of lately: it must be up to join"
+            return causes.JOINER_DOWN(node=member.id)
         if seen.knock.member != member:
-            return (
-                f"{member.id} is not as it was staged: its disk, address or labels changed; stage "
-                f"it again"
-            )
+            return causes.JOINER_CHANGED(node=member.id)
         if seen.knock.keys:
-            return (
-                f"{member.id} is not empty: it holds {seen.knock.keys} keys. Start it with an "
-                f"empty directory"
-            )
-        return ""
+            return causes.JOINER_NOT_EMPTY(node=member.id, count=seen.knock.keys)
+        return None
 
-    def lag_of(self, member: Member) -> str:
-        """Why an outsider must wait a moment; empty if it has said that it holds the present ring.
+    def lag_of(self, member: Member) -> Failure | None:
+        """Why an outsider must wait a moment; None if it has said that it holds the present ring.
 
         It gets a new ring in answer to one knock, and says so with the next.
         """
         seen = self._seen.get(member.id)
         if seen is not None and seen.knock.epoch != self._local.routes.epoch:
-            return f"{member.id} is at epoch {seen.knock.epoch} yet: try again in a moment"
-        return ""
+            return causes.JOINER_BEHIND(node=member.id, epoch=seen.knock.epoch)
+        return None
 
     # ---- what arrives, and time ------------------------------------------------------------
 

@@ -23,8 +23,8 @@ from kvnode.core.placement.plan import plan_of
 from kvnode.core.placement.transitions import cancelled, departed, flipped, idle
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Chooser, Newcomers, StagedSet
-from kvnode.protocol import events
-from kvnode.protocol.backup.restores import UNFINISHED
+from kvnode.protocol import causes, events
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.limits import newcomer_problem
 from kvnode.protocol.messages import (
     AskPlan,
@@ -45,9 +45,7 @@ from kvnode.protocol.messages import (
 )
 from kvnode.protocol.requests import (
     PLACEMENT_PROTOCOL,
-    PLACEMENT_TOO_EARLY,
     REGROUP_PROTOCOL,
-    REGROUP_TOO_EARLY,
 )
 from kvnode.protocol.ring import Member, Ring, majority
 from kvnode.protocol.types import Address, Millis, NodeId
@@ -95,7 +93,7 @@ class Steward:
         """Taker -> when it said so, by its clock and by ours. Invariant: each taker in `_ready` is
         here."""
         self._first_ready: Millis = 0.0
-        self._failed = ""
+        self._failed: Failure | None = None
         """Why the last proposal failed. The same reason is not told twice for one ring."""
         self._due_since: Millis = 0.0
         """Since when the next ring has been due; 0 while none is."""
@@ -115,40 +113,39 @@ class Steward:
         change = Change(ask.kind, ask.node, new, ring.generation(ask.node))
         problem = self._problem_with(ring, ask, named)
         if problem:
-            return self._refuse(client, ask.rid, Error.INVALID, problem, "kvctl node ls")
+            return self._refuse(client, ask.rid, problem.with_error(Error.INVALID))
         self._staging.stage(change)
         return self._tell_staged(client, ask.rid)
 
-    def _problem_with(self, ring: Ring, ask: StageChange, named: Member | None) -> str:
+    def _problem_with(self, ring: Ring, ask: StageChange, named: Member | None) -> Failure | None:
         if not self._local.routes.is_member:
-            return f"{self._local.me} is no member of this cluster: ask one that is"
+            return causes.NOT_A_MEMBER(node=self._local.me)
         if ask.kind == ChangeKind.JOIN or ask.kind == ChangeKind.REPLACE:
             new = ask.new if ask.kind == ChangeKind.REPLACE else ask.node
             newcomer = ring.member(NodeId(new)) or named
             if newcomer is None:
-                return f"{new} is not known here: start it with --join, and see that it is up"
+                return causes.UNKNOWN_NODE(node=new)
             problem = newcomer_problem(ring, newcomer.id, newcomer.address)
             if problem:
                 return problem
         if ask.kind != ChangeKind.JOIN and ring.member(ask.node) is None:
-            return f"{ask.node} is no member"
+            return causes.NO_SUCH_MEMBER(node=ask.node)
         if ask.kind in (ChangeKind.LEAVE, ChangeKind.REPLACE) and ask.node in ring.leaving:
-            return f"{ask.node} is leaving already"
-        return ""
+            return causes.ALREADY_LEAVING(node=ask.node)
+        return None
 
     def on_stage_regroup(self, client: Address, ask: StageRegroup) -> None:
         """An operator stages a regrouping. It ends with its epoch, so no next ring may be due."""
         local = self._local
         if not local.routes.is_member:
-            text = f"{local.me} is no member of this cluster: ask one that is"
-            return self._refuse(client, ask.rid, Error.INVALID, text, "kvctl node ls")
+            failure = causes.NOT_A_MEMBER(node=local.me).with_error(Error.INVALID)
+            return self._refuse(client, ask.rid, failure)
         if local.protocol < REGROUP_PROTOCOL:
-            return self._refuse(client, ask.rid, Error.REFUSED, REGROUP_TOO_EARLY, "kvctl status")
+            return self._refuse(client, ask.rid, causes.REGROUP_NEEDS_UPGRADE())
         if ask.keep is not None and local.protocol < PLACEMENT_PROTOCOL:
-            return self._refuse(client, ask.rid, Error.REFUSED, PLACEMENT_TOO_EARLY, "kvctl status")
+            return self._refuse(client, ask.rid, causes.PLACEMENT_NEEDS_UPGRADE())
         if self.timed:
-            text = "partitions are still moving, or a member is leaving"
-            return self._refuse(client, ask.rid, Error.CONFLICT, text, "kvctl wait ring-ready")
+            return self._refuse(client, ask.rid, causes.MOVES_PENDING())
         self._staging.stage_regroup(keep=ask.keep)
         return self._tell_staged(client, ask.rid)
 
@@ -195,26 +192,22 @@ class Steward:
             # The same commit came to another node before, and began this branch.
             return self._outbox.ack(client, Committed(ask.rid, ring.epoch))
         if plan.id != ask.plan:
-            text = (
-                f"plan {ask.plan} is not what would be done now: the epoch, or what is staged, is "
-                f"another"
-            )
-            return self._refuse(client, ask.rid, Error.CONFLICT, text, "kvctl cluster plan")
+            return self._refuse(client, ask.rid, causes.PLAN_OUTDATED(plan=ask.plan))
         if plan.keep_groups and self._local.protocol < PLACEMENT_PROTOCOL:
-            return self._refuse(client, ask.rid, Error.REFUSED, PLACEMENT_TOO_EARLY, "kvctl status")
+            return self._refuse(client, ask.rid, causes.PLACEMENT_NEEDS_UPGRADE())
         joins = any(change.kind == ChangeKind.JOIN for change in plan.changes)
         if joins and self._local.standing.restoring:
-            hint = "commit after the restore, or take the join back with kvctl cluster clear"
-            text = f"no node can join now: {UNFINISHED}"
-            return self._refuse(client, ask.rid, Error.REFUSED, text, hint)
+            return self._refuse(client, ask.rid, causes.JOIN_DURING_RESTORE())
         new = [change.member for change in plan.changes if change.member is not None]
-        problem = plan.problem or next(filter(None, map(self._outsiders.problem_with, new)), "")
+        if plan.problem:
+            return self._refuse(client, ask.rid, causes.PLAN_IMPOSSIBLE(problem=plan.problem))
+        problem = next(filter(None, map(self._outsiders.problem_with, new)), None)
         if problem:
-            return self._refuse(client, ask.rid, Error.REFUSED, problem, "kvctl cluster plan")
-        lag = next(filter(None, map(self._outsiders.lag_of, new)), "")
+            return self._refuse(client, ask.rid, problem)
+        lag = next(filter(None, map(self._outsiders.lag_of, new)), None)
         if lag:
             # This passes by itself. After this error a client asks again as long as it has time.
-            return self._refuse(client, ask.rid, Error.OVERLOADED, lag, "kvctl cluster commit")
+            return self._refuse(client, ask.rid, lag)
         assert plan.ring.epoch == plan.epoch + 1, f"plan {plan.id} skips an epoch"
         if any(change.kind == ChangeKind.FORCE_REMOVE for change in plan.changes):
             return self._force(client, ask.rid, plan)
@@ -224,17 +217,15 @@ class Steward:
         """An operator cancels all moves."""
         ring = self._local.routes.ring
         if not ring.moves and not ring.leaving:
-            return self._refuse(
-                client, ask.rid, Error.CONFLICT, "nothing is pending", "kvctl status"
-            )
+            return self._refuse(client, ask.rid, causes.NOTHING_PENDING())
         return self._propose(client, ask.rid, cancelled(ring), ask.timeout_ms)
 
     def _propose(self, client: Address, rid: int, ring: Ring, timeout_ms: int) -> None:
-        def then(error: Error | None, why: str) -> None:
-            if error is None:
+        def then(why: Failure | None) -> None:
+            if why is None:
                 self._outbox.ack(client, Committed(rid, ring.epoch))
             else:
-                self._refuse(client, rid, error, why, self._way_out(error))
+                self._refuse(client, rid, why.with_hint(self._way_out(why.error)))
 
         self._decree.propose(
             ring, min(timeout_ms or config.DECISION_MS_MAX, config.DECISION_MS_MAX), then
@@ -252,19 +243,10 @@ class Steward:
             "NODE for each, then plan and commit"
         )
 
-    def _refuse(self, client: Address, rid: int, error: Error, why: str, hint: str) -> None:
-        maybe = error == Error.INDETERMINATE
-        self._outbox.send(
-            client,
-            Failed(
-                rid=rid,
-                epoch=self._local.routes.epoch,
-                error=error,
-                message=why,
-                hint=hint,
-                maybe_applied=maybe,
-            ),
-        )
+    def _refuse(self, client: Address, rid: int, failure: Failure) -> None:
+        maybe = failure.error == Error.INDETERMINATE
+        failed = Failed.of(failure, rid, self._local.routes.epoch, maybe_applied=maybe)
+        self._outbox.send(client, failed)
 
     def _force(self, client: Address, rid: int, plan: Plan) -> None:
         """Begin a new branch without some members. This is the way out after a majority is lost, and
@@ -283,20 +265,13 @@ class Steward:
                 self._word(node).down for node in gone
             ):
                 return self._propose(client, rid, ring, config.DECISION_MS_MAX)
-            text = (
-                f"{reach} of {len(members)} members can be reached, a majority: use leave or "
-                f"replace"
-            )
-            return self._refuse(client, rid, Error.REFUSED, text, "kvctl cluster clear")
+            failure = causes.FORCE_WITH_MAJORITY(reachable=reach, members=len(members))
+            return self._refuse(client, rid, failure)
         stay = [member.id for member in ring.members]
         silent = [m for m in stay if m in out or self._word(m).epoch != local.routes.epoch]
         if silent or local.me not in stay:
             who = ", ".join(silent) or local.me
-            text = (
-                f"{who} would stay, and cannot be reached or is on another epoch: remove it too, "
-                f"or wait for it"
-            )
-            return self._refuse(client, rid, Error.UNAVAILABLE, text, "kvctl status")
+            return self._refuse(client, rid, causes.SURVIVOR_UNREACHABLE(nodes=who))
         # The removed members may hold later rings than this node knows. The branch tells their
         # epochs from ours. Whoever commits the same plan begins the same branch: there may be two,
         # as a client asks another node if the first one does not answer.
@@ -338,7 +313,7 @@ class Steward:
         """The ring has changed: forget partitions that were ready for the old one."""
         ready = {taker: self._current(told) for taker, told in self._ready.items()}
         self._ready = {taker: told for taker, told in ready.items() if told}
-        self._due_since, self._failed = 0.0, ""
+        self._due_since, self._failed = 0.0, None
         if not self._local.routes.pending:
             self._absent = frozenset()
 
@@ -429,10 +404,10 @@ class Steward:
             return True
         return node in ring.lost and word.down
 
-    def _decided(self, error: Error | None, why: str) -> None:
-        if error not in (None, Error.CONFLICT) and why != self._failed:
+    def _decided(self, why: Failure | None) -> None:
+        if why is not None and why.error != Error.CONFLICT and why != self._failed:
             self._failed = why
-            self._local.event(events.RING_CHANGE_FAILED(reason=why))
+            self._local.event(events.RING_CHANGE_FAILED(reason=why.sentence))
 
 
 def branch_of(plan: str) -> int:

@@ -37,6 +37,7 @@ from kvnode import config
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import NO_ANSWER, Fetch, Fetcher
 from kvnode.core.values.hashtree import span_of
+from kvnode.protocol import refusals
 from kvnode.protocol.messages import MovesReady
 from kvnode.protocol.ring import Partition, majority
 from kvnode.protocol.topology import AskFile, Purpose, SpanFile
@@ -334,7 +335,7 @@ class Taker:
             if problem != NO_ANSWER:
                 self._unheard.pop(fetch.source, None)
                 taken.due = now + config.TRANSFER_REFUSED_MS
-                taken.waiting = taken.refusal = f"{fetch.source}: {problem}"
+                taken.waiting = taken.refusal = f"{fetch.source}: {refusals.sentence_of(problem)}"
                 return
             self._unheard.setdefault(fetch.source, now - config.TRANSFER_STEP_MS)
         sources = self._sources(taken)
@@ -401,7 +402,7 @@ class Taker:
         """Why a file may not be stored; empty if it may."""
         self._unheard.pop(source, None)
         if file.damaged and self._awaits_mending(taken):
-            return "it learns a damaged register again"
+            return "it is repairing a damaged key"
         self._partition_bytes = file.stored_bytes
         return self._lack_of_room(taken)
 

@@ -29,7 +29,8 @@ from kvnode import config
 from kvnode.core.state.local import Local
 from kvnode.core.values.consensus import EMPTY, Register, accept, adopt, promise
 from kvnode.protocol import events
-from kvnode.protocol.replication import RECOVERING, ReplicaRefused
+from kvnode.protocol.refusals import RECOVERING
+from kvnode.protocol.replication import ReplicaRefused
 from kvnode.protocol.ring import majority
 from kvnode.protocol.topology import (
     AskVotes,

@@ -46,6 +46,7 @@ from kvnode.core.transactions.plan import BatchPlan, Planner, content_in_record,
 from kvnode.core.transactions.receipts import is_used, receipt_with
 from kvnode.core.transactions.sizes import windows
 from kvnode.core.transactions.snapshots import Snapshots
+from kvnode.protocol import causes
 from kvnode.protocol.messages import Error, Failed, Put, Written
 from kvnode.protocol.redis.databases import TABLES_HEADER
 from kvnode.protocol.transactions import NEVER_COMMITTED, SWAP
@@ -57,13 +58,7 @@ Progress: TypeAlias = "BatchPlan | Reply | Failed"
 """A plan that is not validated yet; or the end: the packed replies, a problem, null for a WATCH, a failure."""
 
 _SWAPPED = pack_reply(1)
-_FORGOTTEN = Failed(
-    rid=0,
-    epoch=0,
-    error=Error.INDETERMINATE,
-    message="others have ended this transaction, and its keys no longer tell how",
-    maybe_applied=True,
-)
+_FORGOTTEN = Failed.of(causes.OUTCOME_FORGOTTEN(), maybe_applied=True)
 
 
 class BatchHost(Protocol):

@@ -42,11 +42,11 @@ from kvnode.core.transactions.reservations import Reservations
 from kvnode.core.transactions.scripts import Scripts
 from kvnode.core.transactions.sizes import values_problem
 from kvnode.core.transactions.snapshots import CHANGING, Reading, Snapshots, replies_at_once
-from kvnode.protocol.messages import Error, Failed, Put, Scanned, Written
+from kvnode.protocol import causes
+from kvnode.protocol.messages import Failed, Put, Scanned, Written
 from kvnode.protocol.notifications import size_of, total_size_problem
 from kvnode.protocol.redis.databases import TABLES_HEADER
 from kvnode.protocol.redis.kinds import PAGED_KINDS
-from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.transactions import (
     RELEASE,
     RESOLVE,
@@ -109,13 +109,13 @@ class Transactions:
         local, keys, steps = self._local, ask.keys, len(ask.steps or ask.gets)
         functions = set(map(_function_of, ask.steps))
         if not steps == len(keys) == 1 and (problem := transaction_problem(keys, steps)):
-            refusal = Error.INVALID, problem
+            refusal = problem
         elif not functions.isdisjoint(_ON_STORED) and client != local.me and _uses_stored(ask):
-            refusal = Error.INVALID, "no client reads or writes a head or a page"
+            refusal = causes.INTERNAL_KEY()
         elif not local.routes.is_member:
-            refusal = Error.REFUSED, f"{local.me} is no member of this cluster: ask one that is"
+            refusal = causes.NOT_A_MEMBER(node=local.me)
         elif self.tasks.transactions >= config.TRANSACTIONS_MAX:
-            refusal = Error.OVERLOADED, f"{config.TRANSACTIONS_MAX} transactions are under way here"
+            refusal = causes.TOO_MANY_PENDING(limit=config.TRANSACTIONS_MAX, what="transactions")
         elif steps * local.caches.largest_pair_bytes > 2 * local.memory.small and (
             not self._reservations.admits(client, ask, keys, functions)
         ):
@@ -141,7 +141,7 @@ class Transactions:
             pending = self._pending(client, ask, keys, partial(self._send, client, ask))
             pending.has_scripts = True
             return self.queue.add(pending)
-        return self._answer(client, ask.rid, Failed(0, 0, *refusal))
+        return self._answer(client, ask.rid, Failed.of(refusal))
 
     def _timeout(self, ask: Transact) -> int:
         longest = config.BALLOT_LIFE_MS + len(ask.steps or ask.gets)  # many keys take many ballots
@@ -198,7 +198,7 @@ class Transactions:
         """Queue a transaction that only reads. An eventual key takes no lock: then it is read `again`."""
 
         def answer(result: bytes | Failed) -> None:
-            if isinstance(result, Failed) and result.message == EVENTUAL_KEY:
+            if isinstance(result, Failed) and result.cause == causes.EVENTUAL_KEY:
                 if self._local.now < deadline:
                     return self.tasks.start(again())
                 result = CHANGING
@@ -229,7 +229,7 @@ class Transactions:
                 return self._send(client, ask, result.removeprefix(_ARRAY_OF_ONE))
             return (
                 alone(client, put)
-                if result.message == EVENTUAL_KEY
+                if result.cause == causes.EVENTUAL_KEY
                 else self._send(client, ask, result)
             )
 
@@ -270,7 +270,7 @@ class Transactions:
                 self._reservations.wait(client, ask, batch.wanted_bytes)
             case (bytes(packed),):
                 self._send(client, ask, packed)
-            case Failed(message=CHANGING.message):
+            case Failed(cause=causes.KEYS_CHANGING):
                 again = partial(self._read_pages, client, ask, deadline)
                 self._read_under_locks(client, ask, deadline, again)
             case _:
@@ -289,8 +289,8 @@ class Transactions:
         """Carry out a transaction, and then publish its messages, also if its client has gone."""
         publisher, rid = self._publisher, self._rids.next()
         problem = total_size_problem(size_of(ask.messages))
-        if refusal := (Error.INVALID, problem) if problem else publisher.refusal():
-            return self._answer(client, ask.rid, Failed(0, 0, *refusal))
+        if refusal := problem or publisher.refusal():
+            return self._answer(client, ask.rid, Failed.of(refusal))
         publisher.staged[rid] = ask.messages
         self._reservations.parts[rid] = RequestId(client, ask.rid)
         (answer,) = yield [replace(ask, rid=rid, messages=())]

@@ -17,9 +17,9 @@ from kvnode.core.tasks.scheduler import Steps
 from kvnode.core.transactions.guesses import RemoteGuesses
 from kvnode.core.values.consensus import HEAD_BYTES, VALUED
 from kvnode.core.values.store import HOLE, Unreadable
-from kvnode.protocol.messages import Error, Failed, Get, Got
+from kvnode.protocol import causes
+from kvnode.protocol.messages import Failed, Get, Got
 from kvnode.protocol.redis.pages import digest_of_page
-from kvnode.protocol.transactions import KEYS_CHANGING
 from kvnode.protocol.types import (
     DEFAULT,
     EVENTUAL,
@@ -29,7 +29,7 @@ from kvnode.protocol.types import (
     decode_stored_record,
 )
 
-STALE_HEAD = Failed(0, 0, Error.OVERLOADED, KEYS_CHANGING)
+STALE_HEAD = Failed.of(causes.KEYS_CHANGING())
 """A page is not the one that its head names. Mostly the collection has changed since."""
 UNWRITTEN = Version(0, 0, {}, None)
 
@@ -87,7 +87,7 @@ class Copies:
         """What a get of any mode finds."""
         (answer,) = yield [request]
         if isinstance(answer, Failed):
-            return Failed(0, 0, answer.error, answer.message, answer.hint)
+            return Failed.of(answer.failure)
         assert isinstance(answer, Got)
         return content_of(newest_of(decode_record(answer.record))) if answer.record else GONE
 
@@ -106,7 +106,7 @@ class Copies:
         failure = None
         for request, answer in zip(requests, (yield requests), strict=True):
             if isinstance(answer, Failed):
-                return Failed(0, 0, answer.error, answer.message, answer.hint)
+                return Failed.of(answer.failure)
             assert isinstance(answer, Got)
             page = decode_record(answer.record)[0].value if answer.record else None
             if page is not None and digest_of_page(page) == wanted[request.key]:

@@ -34,7 +34,8 @@ from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.scriptclock import ScriptClock, time_of
 from kvnode.core.transactions.scriptcosts import ScriptCosts
 from kvnode.core.transactions.slices import SlicedEvaluations
-from kvnode.protocol.messages import Error, Failed
+from kvnode.protocol import causes
+from kvnode.protocol.messages import Failed
 from kvnode.protocol.redis.databases import TABLES_HEADER
 from kvnode.protocol.redis.kinds import HEAD_KINDS
 from kvnode.protocol.redis.pages import GROUPS_PROTOCOL, PAGED_PROTOCOL
@@ -52,11 +53,8 @@ Evaluated: TypeAlias = tuple[tuple[bytes, ...], Changes, Time] | MoreKeys | Fail
 """The packed replies of each transaction of a batch, what they write together, and the time after which
 that must be dated."""
 
-NO_LUA = Failed(0, 0, Error.OVERLOADED, "the Lua process of this node did not answer in time")
-TOO_MANY_RUNS = refused_read(
-    f"ERR the script still needed further keys or pages after {config.SCRIPT_RUNS_MAX} runs: name its "
-    "keys in KEYS, or let it do less. It has written nothing"
-)
+NO_LUA = Failed.of(causes.LUA_TIMEOUT())
+TOO_MANY_RUNS = refused_read(causes.TOO_MANY_SCRIPT_RUNS(limit=config.SCRIPT_RUNS_MAX))
 _version_of, _kind_of = attrgetter("cas"), attrgetter("kind")
 
 
@@ -90,7 +88,7 @@ class Batch(Struct, eq=False, gc=False):
 
 def failure_of(problem: Problem) -> Failed:
     """An error that another attempt would have, too."""
-    return Failed(0, 0, Error.INVALID, problem.text.removeprefix("ERR "))
+    return Failed.of(problem.failure)
 
 
 def refusal_of(batch: Batch, problem: Problem) -> Evaluated:
@@ -266,7 +264,7 @@ class Evaluator:
         counts = {each.topic: publisher.receivers(each) for _, each in result.messages}
         if refusal := publisher.refusal():
             job.failed = job.failed | {
-                step: f"TRYAGAIN {refusal[1]}" for step, _ in result.messages
+                step: f"TRYAGAIN {refusal.sentence}" for step, _ in result.messages
             }
             return False
         if any(counts.values()) and not job.receivers:

@@ -35,14 +35,14 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
 from kvnode.core.tasks.scheduler import Coroutine, Outcome, Steps, Tasks
 from kvnode.core.transactions.sizes import windows
-from kvnode.protocol.messages import Error, Failed, Put, Written
+from kvnode.protocol import causes
+from kvnode.protocol.messages import Failed, Put, Written
 from kvnode.protocol.transactions import (
     ABORT,
     BY_AGE,
     COMMIT,
     DONE,
     HOLD,
-    KEYS_IN_USE,
     RELEASE,
     RENEW,
     UNLESS_RENEWED,
@@ -51,8 +51,8 @@ from kvnode.protocol.types import DEFAULT, STRONG, Intent, Millis, Time
 
 _pack = msgspec.msgpack.Encoder().encode
 ANTICIPATING_PROTOCOL, RENEWING_PROTOCOL = 4, 6
-ABORTED = Failed(0, 0, Error.OVERLOADED, KEYS_IN_USE)
-EXPIRING = Failed(0, 0, Error.OVERLOADED, "keys of this transaction expired while it read them")
+ABORTED = Failed.of(causes.KEYS_IN_USE())
+EXPIRING = Failed.of(causes.KEYS_EXPIRING())
 
 _NOT_WRITTEN = digest_of_write(None)
 
@@ -237,7 +237,8 @@ class Attempt:
                     self.contents[key] = builtin.content_held(reply, answer.time)
                 continue
             if isinstance(reply, Failed) and reply.maybe_applied:
-                self._held[key], reply = None, replace(ABORTED, message=reply.message)
+                self._held[key] = None
+                reply = _aborted_by(reply)
             self.failed_keys.add(key)
             stop = reply if stop == () else stop
         return stop
@@ -260,7 +261,7 @@ class Attempt:
         if isinstance(reply, Failed) and reply.maybe_applied:
             found = yield from self.writes.ask_first()
             if found == DONE:
-                return replace(ABORTED, message=reply.message)
+                return _aborted_by(reply)
             if not isinstance(found, tuple):
                 self._committed = None  # without an intent it was aborted, or finished by others
                 return reply
@@ -282,3 +283,8 @@ class Attempt:
             yield from self.writes.release(self._others)
         elif self._committed is not None:
             yield from self.writes.drop(self._held)
+
+
+def _aborted_by(step: Failed) -> Failed:
+    """The end of a transaction that has done nothing, with the cause for which one of its steps failed."""
+    return Failed.of(step.failure.with_error(ABORTED.error).with_hint(ABORTED.hint))

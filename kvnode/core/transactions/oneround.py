@@ -12,7 +12,8 @@ from typing import NamedTuple, Protocol
 from kvnode.core.functions import Content
 from kvnode.core.tasks.scheduler import Coroutine, Steps
 from kvnode.core.transactions.locking import IntentWrites, Wanted, reply_of
-from kvnode.protocol.messages import Error, Failed
+from kvnode.protocol import causes
+from kvnode.protocol.messages import Failed
 from kvnode.protocol.transactions import (
     ABORT,
     DECIDE,
@@ -68,4 +69,4 @@ def decide(writes: IntentWrites, ms: int = 0) -> Steps[Decision | Failed]:
             return failure
         case (int(state), *others):
             return Decision(state, [key for key in others if isinstance(key, bytes)])
-    return Failed(0, 0, Error.INDETERMINATE, "an owner gave no decision on this transaction")
+    return Failed.of(causes.NO_DECISION())

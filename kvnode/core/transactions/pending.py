@@ -11,13 +11,14 @@ from typing import TypeAlias
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.protocol.messages import Error, Failed
+from kvnode.protocol import causes
+from kvnode.protocol.messages import Failed
 from kvnode.protocol.transactions import SCRIPT, ReceiptName, Transact
 from kvnode.protocol.types import Address, Millis, NodeId
 
 OnOutcome: TypeAlias = Callable[[bytes | Failed], None]
 """Is given the packed reply of a transaction, or its failure."""
-HANDED_BACK = Failed(0, 0, Error.REFUSED, "the node that was asked has to commit this itself")
+HANDED_BACK = Failed.of(causes.HANDED_BACK())
 
 
 class Pending(Struct, eq=False):

@@ -243,7 +243,7 @@ class Planner:
                 copies.remote.note({key: reads[key]})
             else:
                 self.failed_keys |= {key}
-                failure = Failed(0, 0, answer.error, answer.message, answer.hint)
+                failure = Failed.of(answer.failure)
             self.batch.input_bytes += len(reads[key].value or b"")
         return failure
 
@@ -270,7 +270,7 @@ def has_head(contents: Mapping[bytes, Content]) -> bool:
 
 def _too_many(keys: list[bytes]) -> Problem | None:
     problem = transaction_problem(keys, 0)
-    return refused_read(f"ERR {problem}") if problem else None
+    return refused_read(problem) if problem else None
 
 
 def content_in_record(record: bytes) -> Content:

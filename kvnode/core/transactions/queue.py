@@ -31,15 +31,13 @@ from kvnode.core.transactions.forwarding import Forwarding
 from kvnode.core.transactions.locking import ABORTED, is_committed
 from kvnode.core.transactions.oneround import Stages
 from kvnode.core.transactions.pending import HANDED_BACK, Pending
+from kvnode.protocol import causes
 from kvnode.protocol.messages import Error, Failed
-from kvnode.protocol.transactions import CONTENDED
 from kvnode.protocol.types import Millis
 
 _OWN_FAULTS = (Error.INVALID, Error.CONFLICT, Error.REFUSED)
 """The errors that one transaction may cause for its whole batch."""
-_BUG = Failed(
-    0, 0, Error.INDETERMINATE, "a bug in kvnode ended this", "kvctl check", maybe_applied=True
-)
+_BUG = Failed.of(causes.BUG(), maybe_applied=True)
 
 
 class NextBatch(Struct, eq=False):
@@ -99,8 +97,10 @@ class CommitQueue:
                 return self._begin([pending])
             self.due.append(pending)  # the same message may bring more for its batch
         if len(self.waiting) >= config.SCRIPTS_WAITING_MAX:
-            text = f"{config.SCRIPTS_WAITING_MAX} scripts and transactions wait here"
-            return pending.answer(Failed(0, 0, Error.OVERLOADED, text))
+            failure = causes.TOO_MANY_PENDING(
+                limit=config.SCRIPTS_WAITING_MAX, what="waiting scripts and transactions"
+            )
+            return pending.answer(Failed.of(failure))
         if len(pending.keys) > 1 and not pending.has_scripts:
             local.counters["transactions_queued"] += 1
             for key in filter(self._claims.__contains__, pending.keys):
@@ -314,7 +314,7 @@ class CommitQueue:
         """Those that other nodes have kept from their keys. By now the nodes know of each other."""
         if not isinstance(result, Failed) or not self.local.contention.keys:
             return []
-        if result.error != Error.OVERLOADED and result.message not in CONTENDED:
+        if result.error != Error.OVERLOADED and result.cause not in causes.CONTENDED:
             return []
         contended = self.local.contention.keys.keys()
         if all(contended.isdisjoint(each.keys) for each in members):

@@ -11,20 +11,14 @@ from kvnode.core.functions import Content
 from kvnode.core.state.local import Local
 from kvnode.core.tasks.scheduler import Coroutine, Tasks
 from kvnode.core.transactions.locking import Attempt, IntentWrites, new_intent
-from kvnode.protocol.messages import Error, Failed
+from kvnode.protocol import causes
+from kvnode.protocol.messages import Failed
 from kvnode.protocol.redis.kinds import PAGE
 from kvnode.protocol.redis.pages import receipt_key
 from kvnode.protocol.transactions import URGENT, ReceiptName
 from kvnode.protocol.types import Millis
 
-UNKNOWN = Failed(
-    rid=0,
-    epoch=0,
-    error=Error.INDETERMINATE,
-    message="another node was committing this, and its outcome cannot be read",
-    hint="kvctl status",
-    maybe_applied=True,
-)
+UNKNOWN = Failed.of(causes.RECEIPT_UNREADABLE(), maybe_applied=True)
 
 
 def receipt_with(name: ReceiptName, reply: bytes) -> Content:

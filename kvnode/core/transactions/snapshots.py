@@ -23,9 +23,9 @@ from kvnode.core.tasks.scheduler import Coroutine, Tasks
 from kvnode.core.transactions.evaluator import failure_of
 from kvnode.core.transactions.moment import moment_of
 from kvnode.core.values.versions import with_register
-from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
-from kvnode.protocol.requests import NO_MEMORY, TOO_BUSY
-from kvnode.protocol.transactions import KEYS_CHANGING, KeyStep, Transact
+from kvnode.protocol import causes
+from kvnode.protocol.messages import Failed, Get, Got, Row, Scanned
+from kvnode.protocol.transactions import KeyStep, Transact
 from kvnode.protocol.types import (
     DEFAULT,
     STRONG,
@@ -41,7 +41,7 @@ from kvnode.protocol.types import (
 Reading = dict[bytes, bytes]
 """Key -> its record."""
 _ABSENT = Version(0, 0, {}, None)
-CHANGING = Failed(0, 0, Error.OVERLOADED, KEYS_CHANGING)
+CHANGING = Failed.of(causes.KEYS_CHANGING())
 
 
 class Snapshots:
@@ -108,10 +108,10 @@ class Snapshots:
             refused: dict[bytes, Failed] = {}
             for ask, answer in zip(asks, (yield asks), strict=True):
                 if isinstance(answer, Failed):
-                    if answer.message == NO_MEMORY and self._is_unreserved():
+                    if answer.cause == causes.NO_MEMORY and self._is_unreserved():
                         self.size = self._local.memory.transactions.capacity // 2
                         return OUT_OF_MEMORY  # its owners have found it large
-                    if answer.message != TOO_BUSY:
+                    if answer.cause != causes.TOO_BUSY:
                         return replace(answer, maybe_applied=False)
                     refused[ask.key] = answer
                     continue

@@ -18,7 +18,6 @@ from kvnode.core.state.local import Local
 from kvnode.core.transfer.priority import task_of
 from kvnode.core.values.bulk import EngineJob, FileRequest, MadeFile
 from kvnode.core.values.consensus import pack_ballot
-from kvnode.core.values.damage import loss_text
 from kvnode.core.values.hashtree import (
     HASH_BYTES,
     PAGE_BYTES,
@@ -29,9 +28,11 @@ from kvnode.core.values.hashtree import (
 )
 from kvnode.core.values.rowfile import NO_ROWS
 from kvnode.core.values.store import Unreadable, is_hole
-from kvnode.protocol.replication import BUSY, RECOVERING, UNREADABLE, ReplicaRefused
+from kvnode.protocol import refusals
+from kvnode.protocol.refusals import BUSY, LOST_VOTES, RECOVERING, UNREADABLE
+from kvnode.protocol.replication import ReplicaRefused
 from kvnode.protocol.ring import Partition
-from kvnode.protocol.topology import LOST_VOTES, AskFile, Purpose, SpanFile
+from kvnode.protocol.topology import AskFile, Purpose, SpanFile
 from kvnode.protocol.types import Ballot, Millis, NodeId
 
 
@@ -111,11 +112,11 @@ class Source:
         peers = routes.peers[partition] if partition < routes.ring.q else None
         start, size = span_of(Partition(partition), routes.ring.q)
         if peers is None or not start <= request.leaf <= request.end <= start + size:
-            return "not an owner of that partition"
+            return refusals.NOT_OWNER
         if request.purpose is not Purpose.MOVE and sender not in peers:
-            return f"that partition is not ours together at epoch {routes.epoch}"
+            return refusals.NOT_SHARED
         if partition in standing.incomplete:
-            return loss_text(self._local.me, partition)
+            return refusals.ONLY_COPY_DAMAGED
         if request.purpose is Purpose.VOTES:
             if partition in standing.unheard:
                 return RECOVERING
@@ -145,7 +146,7 @@ class Source:
         local, request, partition = self._local, export.request, export.request.partition
         why = self._refusal(export.receiver, request)
         if local.routes.since[partition] != export.since:
-            why = "its owners have changed"
+            why = refusals.OWNERS_CHANGED
         if export.asked <= local.standing.lost_at:
             why = UNREADABLE  # it was read from a table that has been rebuilt since
         if why := why or self._damage(request, made):
@@ -190,7 +191,7 @@ class Source:
             else:
                 complete = False
         if made.damaged and len(local.routes.owners[request.partition]) == 1:
-            return f"the only copy of {made.damaged[0][:60]!r} is damaged"
+            return refusals.ONLY_COPY_DAMAGED
         refill = request.purpose in (Purpose.REFILL, Purpose.RECORDS)
         return "" if made.data and (complete or refill) else UNREADABLE
 

@@ -42,11 +42,6 @@ class TableHealth(Struct, eq=False):
         self.damage = self.damage or why[:200]
 
 
-def loss_text(node: str, partition: int) -> str:
-    """Why a partition that its only owner reports as lacking cannot be read as a whole."""
-    return f"{node} has lost the only copy of some keys in partition {partition}"
-
-
 def decode_leaves(fact: bytes) -> LeafSet:
     """The leaves that a fact names."""
     return msgspec.msgpack.decode(fact, type=dict[int, int]) if fact else {}

@@ -15,15 +15,13 @@ from typing import NamedTuple, TypeAlias, final
 from msgspec import Struct
 
 from kvnode.core.functions import Problem, Reply
+from kvnode.protocol import causes
 from kvnode.protocol.notifications import DoorRequest, Publication
-from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.types import DEFAULT, STRONG
 
 NOT_SURE = "UNSURE"
 """The first word of an error that leaves open whether the command was carried out. It is no word of
 Redis, because its clients would repeat the command by themselves."""
-NEEDS_CONVERSION = f"ERR {EVENTUAL_KEY}"
-"""How the error begins for a command that has to be atomic, on a key of mode `eventual`."""
 
 
 class Quorums(NamedTuple):
@@ -145,16 +143,22 @@ def first_problem(replies: Sequence[Reply]) -> Problem | None:
     return next((reply for reply in replies if isinstance(reply, Problem)), None)
 
 
+def needs_conversion(reply: Reply) -> bool:
+    """Whether a command has done nothing, because one of its keys has mode `eventual`."""
+    return type(reply) is Problem and reply.cause == causes.EVENTUAL_KEY and reply.code == "ERR"
+
+
 def in_part(problem: Problem) -> Problem:
     """The error of a command that has done some of its work, and may not say that nothing was done."""
     kind, _, why = problem.text.partition(" ")
     if kind == NOT_SURE:
         return problem
-    return Problem(f"{NOT_SURE} the command may have been carried out for some of its keys: {why}")
+    text = f"{NOT_SURE} the command may have been carried out for some of its keys: {why}"
+    return Problem(text, cause=problem.cause)
 
 
 def problem_among(replies: Sequence[Reply]) -> Problem | None:
     """The error of writes side by side, of which some may have been made."""
     problem = first_problem(replies)
-    done = any(r.text.startswith(NOT_SURE) if isinstance(r, Problem) else r for r in replies)
+    done = any(r.code == NOT_SURE if isinstance(r, Problem) else r for r in replies)
     return in_part(problem) if problem is not None and done else problem

@@ -18,20 +18,21 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.auth.guard import Login
 from kvnode.core.functions import Problem, Reply
-from kvnode.core.functions.content import refused_read
 from kvnode.core.functions.registry import Functions
 from kvnode.core.metering.counts import ClientUsage, CommandCounts, PortCounts
 from kvnode.fronts.common.asking import Known, Question, Run, Together
 from kvnode.fronts.common.barrier import Barrier, unread_keys
 from kvnode.fronts.common.pipeline import Packer, Pipeline
+from kvnode.protocol import causes
 from kvnode.protocol.notifications import Push, Topic
-from kvnode.protocol.requests import NO_MEMORY
 
 TOO_LONG = Problem(
     "ERR the pipeline is too long, and this was not carried out: unread replies and waiting commands "
     f"may have {config.PIPELINE_BYTES_MAX >> 20} MB on a node. Send fewer commands before you read"
 )
-NO_MEMORY_NOW = refused_read(f"TRYAGAIN {NO_MEMORY}")
+NO_MEMORY_NOW = Problem(
+    f"TRYAGAIN {causes.NO_MEMORY()}", aborts=True, unread=True, cause=str(causes.NO_MEMORY)
+)
 
 
 class Due(Struct, frozen=True, gc=False):

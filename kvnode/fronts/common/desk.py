@@ -32,11 +32,9 @@ from kvnode.core.functions.content import refused_read, wants_pages
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.functions.paged.whole import fits_one_value
 from kvnode.core.functions.registry import Functions
-from kvnode.core.functions.replies import BUDGET_SETTING
 from kvnode.core.functions.stored import content_of
 from kvnode.fronts.common import stories
 from kvnode.fronts.common.asking import (
-    NEEDS_CONVERSION,
     NOT_SURE,
     Ask,
     Question,
@@ -47,14 +45,14 @@ from kvnode.fronts.common.asking import (
 from kvnode.fronts.common.connection import NO_MEMORY_NOW, Connection
 from kvnode.fronts.common.lookups import EMPTY, Lookups
 from kvnode.fronts.common.oversized import Oversized
+from kvnode.protocol import causes
 from kvnode.protocol import messages as m
 from kvnode.protocol.notifications import Disconnected, DoorReply, DoorRequest, Gap, Push
 from kvnode.protocol.redis.databases import MARK, STORED, are_usual, key_problem
 from kvnode.protocol.redis.kinds import kind_name
 from kvnode.protocol.redis.pages import head_of, without_heads
 from kvnode.protocol.redis.patterns import matches, prefix_of
-from kvnode.protocol.requests import EVENTUAL_KEY, NO_MEMORY
-from kvnode.protocol.transactions import TOO_LARGE_TRANSACTION, KeyStep
+from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import (
     DEFAULT,
     EVENTUAL,
@@ -484,7 +482,7 @@ class Desk:
             case m.Scanned(), Walk():
                 return self._page(message, question, wall)
             case _:
-                return Problem("ERR the node gave an answer that nobody expected")
+                return Problem("ERR the node gave an unexpected answer")
 
     def _page(self, told: m.Scanned, walk: Walk, wall: WallMillis) -> Reply:
         found: list[Reply] = []
@@ -526,7 +524,7 @@ def with_whole_value(siblings: Reply, read: Reply) -> Reply:
 def no_key(key: bytes) -> Problem | None:
     """Why these bytes cannot be a stored key; None if they can."""
     problem = key_problem(STORED, key)
-    return Problem(f"ERR {problem}") if problem else None
+    return Problem.of(problem) if problem else None
 
 
 def shown(run: Run, got: m.Got, wall: WallMillis, functions: Functions) -> Reply:
@@ -566,21 +564,21 @@ def newest(record: bytes, wall: WallMillis) -> Content:
 
 def problem_of(failed: m.Failed, *, reads: bool) -> Problem:
     """An error of the node in the words of Redis, where it has words for it."""
-    text = " ".join(failed.message.split())
+    text = " ".join(failed.sentence.split())
     if failed.maybe_applied and not reads:
-        return Problem(f"{NOT_SURE} the command may have been carried out, or may not: {text}")
-    if failed.starting:
-        return Problem(f"LOADING the node has just started: {text}")
-    match failed.error:
-        case m.Error.UNAVAILABLE:
-            return Problem(f"CLUSTERDOWN {text}")
-        case m.Error.OVERLOADED if failed.message == NO_MEMORY:
-            return NO_MEMORY_NOW
-        case m.Error.OVERLOADED | m.Error.INDETERMINATE | m.Error.REFUSED:
-            return Problem(f"TRYAGAIN {text}")
-        case m.Error.CONFLICT if failed.message == EVENTUAL_KEY:
-            return Problem(f"{NEEDS_CONVERSION}: {failed.hint}")
-        case m.Error.INVALID if BUDGET_SETTING in text or text.startswith(TOO_LARGE_TRANSACTION):
-            return refused_read(f"ERR {text}")
-        case _:
-            return Problem(f"ERR {text}")
+        text = f"{NOT_SURE} the command may have been carried out, or may not: {text}"
+    elif failed.starting:
+        text = f"LOADING the node has just started: {text}"
+    elif failed.error == m.Error.UNAVAILABLE:
+        text = f"CLUSTERDOWN {text}"
+    elif failed.cause == causes.NO_MEMORY:
+        return NO_MEMORY_NOW
+    elif failed.error in (m.Error.OVERLOADED, m.Error.INDETERMINATE, m.Error.REFUSED):
+        text = f"TRYAGAIN {text}"
+    elif failed.cause == causes.EVENTUAL_KEY:
+        text = f"ERR {text}: {failed.hint}"
+    elif failed.cause in (causes.TRANSACTION_OVER_BUDGET, causes.TRANSACTION_TOO_LARGE):
+        return refused_read(failed.failure)
+    else:
+        text = f"ERR {text}"
+    return Problem(text, cause=failed.cause)

@@ -15,9 +15,8 @@ from kvnode import config
 from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.content import is_too_large
 from kvnode.fronts.common.asking import Run
-from kvnode.protocol import events
+from kvnode.protocol import causes, events
 from kvnode.protocol.eventtype import Occurrence
-from kvnode.protocol.limits import PAIR_TOO_LARGE
 from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.reports import OversizedView
 from kvnode.protocol.transactions import SCRIPT
@@ -82,4 +81,4 @@ class Oversized:
 
 
 def _refuses(reply: Reply) -> bool:
-    return type(reply) is Problem and (is_too_large(reply) or PAIR_TOO_LARGE in reply.text)
+    return type(reply) is Problem and (is_too_large(reply) or reply.cause == causes.PAIR_TOO_LARGE)

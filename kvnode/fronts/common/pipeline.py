@@ -32,7 +32,6 @@ from kvnode import config
 from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.registry import Functions
 from kvnode.fronts.common.asking import (
-    NEEDS_CONVERSION,
     NOT_SURE,
     Fan,
     Known,
@@ -42,9 +41,10 @@ from kvnode.fronts.common.asking import (
     Run,
     Then,
     Together,
+    needs_conversion,
 )
 from kvnode.fronts.common.barrier import BARRED, Barrier, unread_keys, writes_any
-from kvnode.protocol.limits import NO_ROOM
+from kvnode.protocol import causes
 from kvnode.protocol.notifications import Publish
 from kvnode.protocol.types import STRONG
 
@@ -322,19 +322,18 @@ def _together(waiting: deque[Entry], functions: Functions, most: int) -> int:
 
 def _deletes_eventual_keys(fan: Fan, reply: Reply) -> bool:
     """Whether a DEL of several keys cannot be atomic. It is then done key by key."""
-    refused = isinstance(reply, Problem) and reply.text.startswith(NEEDS_CONVERSION)
-    return refused and fan.runs[0].function in (b"DEL", b"UNLINK")
+    return needs_conversion(reply) and fan.runs[0].function in (b"DEL", b"UNLINK")
 
 
 def _lacks_room(problem: Problem) -> bool:
-    return NO_ROOM in problem.text and not problem.text.startswith(NOT_SURE)
+    return problem.cause in causes.NO_ROOM and problem.code != NOT_SURE
 
 
 def _fails_all(functions: Functions, entries: list[Entry], problem: Problem) -> bool:
     """Whether the error of a group is that of each of its commands."""
-    if problem.text.startswith(NOT_SURE):
+    if problem.code == NOT_SURE:
         return True
     if _lacks_room(problem) or problem.unread:
         return False
     keys = {run.key for entry in entries for run in _runs(functions, entry)}
-    return len(keys) == 1 and problem.text.startswith(("CLUSTERDOWN", "TRYAGAIN", "LOADING"))
+    return len(keys) == 1 and problem.code in ("CLUSTERDOWN", "TRYAGAIN", "LOADING")

@@ -8,6 +8,7 @@ from __future__ import annotations
 from functools import partial
 
 from kvnode.core.tasks.api import ProtocolErrors
+from kvnode.protocol import causes
 from kvnode.protocol.dynamodb.errors import (
     CONFLICTING,
     INTERNAL,
@@ -17,16 +18,15 @@ from kvnode.protocol.dynamodb.errors import (
     invalid,
 )
 from kvnode.protocol.messages import Error, Failed
-from kvnode.protocol.transactions import CONTENDED
 
 
 def error_of(failed: Failed) -> ApiError:
     """What a client is told of a failure that has left no trace."""
     if failed.error == Error.INVALID:
-        return invalid(failed.message)
-    if failed.message in CONTENDED:
-        return ApiError(CONFLICTING, failed.message)
-    return ApiError(THROTTLED if failed.error == Error.OVERLOADED else UNAVAILABLE, failed.message)
+        return invalid(failed.sentence)
+    if failed.cause in causes.CONTENDED:
+        return ApiError(CONFLICTING, failed.sentence)
+    return ApiError(THROTTLED if failed.error == Error.OVERLOADED else UNAVAILABLE, failed.sentence)
 
 
 ERRORS = ProtocolErrors(ApiError, error_of, partial(ApiError, INTERNAL))

@@ -19,6 +19,7 @@ from kvnode.fronts.dynamodb.catalog import Catalog, Invocation
 from kvnode.fronts.dynamodb.failures import error_of
 from kvnode.fronts.dynamodb.jobs import NO_REQUEST
 from kvnode.fronts.dynamodb.parameters import checked_name
+from kvnode.protocol import causes
 from kvnode.protocol.backup.restores import PublishTable, RestoreTable
 from kvnode.protocol.dynamodb.errors import IN_USE, VALIDATION, ApiError, invalid
 from kvnode.protocol.dynamodb.keys import ENTRIES, ITEMS
@@ -83,10 +84,10 @@ class TableRestore:
             local.outbox.send(client, Done(rid, result))
             return
         error = ERRORS.get(result.name, Error.INDETERMINATE)
-        text = result.message[: config.TEXT_CHARS_MAX]
+        failure = causes.TABLE_NOT_RESTORED(problem=result.message).with_error(error)
         in_doubt = error == Error.INDETERMINATE
         local.outbox.send(
-            client, Failed(rid, local.routes.epoch, error, text, maybe_applied=in_doubt)
+            client, Failed.of(failure, rid, local.routes.epoch, maybe_applied=in_doubt)
         )
 
 

@@ -13,7 +13,13 @@ from typing import NamedTuple
 
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
 from kvnode.core.functions.content import is_too_large
-from kvnode.fronts.common.asking import NEEDS_CONVERSION, Known, Request, Run, Then
+from kvnode.fronts.common.asking import (
+    Known,
+    Request,
+    Run,
+    Then,
+    needs_conversion,
+)
 from kvnode.fronts.common.pipeline import Packer
 from kvnode.fronts.memcached.functions import EXISTS, NO_NUMBER, NOT_FOUND, NOT_STORED, WITH_STORED
 from kvnode.fronts.memcached.packets import Packet, ResponseStatus
@@ -78,7 +84,7 @@ def failure(packet: Packet, problem: Problem) -> bytes:
         return packet.error(ResponseStatus.NO_NUMBER)
     if is_too_large(problem):
         status, text = ResponseStatus.TOO_LARGE, f"Too large:{text.partition(':')[2]}"
-    elif problem.text.startswith("CLIENT_ERROR"):
+    elif problem.code == "CLIENT_ERROR":
         status = ResponseStatus.INVALID
     elif text.startswith(("TRYAGAIN", "CLUSTERDOWN", "LOADING")):
         status = ResponseStatus.TEMPORARY_FAILURE
@@ -168,7 +174,7 @@ def _write(opcode: Opcode, packet: Packet, name: str, *args: bytes) -> tuple[Req
         match reply:
             case (own, after):
                 return Known((own, after[2] if isinstance(after, tuple) else 0))
-            case Problem(text) if text.startswith(NEEDS_CONVERSION) and name == "set":
+            case Problem() if needs_conversion(reply) and name == "set":
                 return run  # a key of mode eventual can be set, but has no cas
             case _:
                 return Known(reply)

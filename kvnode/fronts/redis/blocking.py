@@ -25,9 +25,9 @@ from kvnode.fronts.redis.functions.declared import FUNCTIONS
 from kvnode.fronts.redis.functions.numbers import real
 from kvnode.fronts.redis.keyed import request_of
 from kvnode.fronts.redis.table import SPECS
+from kvnode.protocol import causes
 from kvnode.protocol.notifications import POP_FIRST, READ_KEYS, AwaitKeys, EndWait
 from kvnode.protocol.redis.databases import key_problem, stored_key
-from kvnode.protocol.transactions import CONTENDED
 
 Args = Sequence[bytes]
 
@@ -124,9 +124,9 @@ def awaited_keys(keys: Args, db: int) -> tuple[bytes, ...]:
 
 def was_held_up(reply: Reply) -> bool:
     """Whether a command has done nothing, because others used its keys or its time ran out."""
-    if not isinstance(reply, Problem) or not reply.text.startswith(("TRYAGAIN", "CLUSTERDOWN")):
+    if not isinstance(reply, Problem) or reply.code not in ("TRYAGAIN", "CLUSTERDOWN"):
         return False
-    return reply.text.endswith(CONTENDED) or "deadline" in reply.text
+    return reply.cause in causes.CONTENDED or reply.cause in causes.OUT_OF_TIME
 
 
 class BlockingPop:

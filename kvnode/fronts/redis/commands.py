@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
-from kvnode.core.functions.content import SYNTAX, Unordered
+from kvnode.core.functions.content import SYNTAX, Unordered, wrong_number
 from kvnode.fronts.common.asking import Known, Request
 from kvnode.fronts.redis.table import PARENTS as PARENTS
 from kvnode.fronts.redis.table import SPECS as SPECS
@@ -35,7 +35,7 @@ def look_up(command: Sequence[bytes]) -> Spec | Problem:
             shown = word[:SHOWN_BYTES]
             return Problem(f"ERR unknown subcommand '{shown}'. Try {name.upper()} HELP.")
     if not spec.counts(command):
-        return Problem(f"ERR wrong number of arguments for '{spec.name}' command")
+        return wrong_number(spec.name)
     return spec
 
 

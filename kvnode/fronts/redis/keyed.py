@@ -11,7 +11,14 @@ from collections.abc import Callable, Sequence
 
 from kvnode import config
 from kvnode.core.functions import Problem, Reply, builtin
-from kvnode.core.functions.content import OK, SYNTAX, WRONG_TYPE, Refused, refused_read
+from kvnode.core.functions.content import (
+    OK,
+    SYNTAX,
+    WRONG_TYPE,
+    Refused,
+    refused_read,
+    wrong_number,
+)
 from kvnode.core.functions.integers import integer
 from kvnode.fronts.common.asking import (
     DEFAULT_QUORUMS,
@@ -97,7 +104,7 @@ def mget(args: Args) -> Request:
 def mset(args: Args) -> Request:
     """MSET: of a key that is named twice, the last value counts."""
     if len(args) % 2:
-        raise Refused(Problem("ERR wrong number of arguments for 'mset' command"))
+        raise Refused(wrong_number("mset"))
     pairs = dict(zip(args[::2], args[1::2], strict=True))
     runs = tuple(Run(key, b"SET", (value,)) for key, value in pairs.items())
     return Fan(runs, lambda replies: problem_among(replies) or OK, Order.AT_ONCE)
@@ -106,7 +113,7 @@ def mset(args: Args) -> Request:
 def msetnx(args: Args) -> Request:
     """MSETNX."""
     if len(args) % 2:
-        raise Refused(Problem("ERR wrong number of arguments for 'msetnx' command"))
+        raise Refused(wrong_number("msetnx"))
     if len(set(args[::2])) == 1:
         return Run(args[0], b"SETNX", (args[-1],))
     return _across(b"MSETNX", args[::2], args[1::2])

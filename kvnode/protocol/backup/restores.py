@@ -21,8 +21,6 @@ STAMP_BITS = 58
 """Of the random number from which a restore makes its actors."""
 RESTORE_PROTOCOL = 7
 """From this member protocol on, members tell a new disk their `RestoreProgress`."""
-UNFINISHED = "a backup is being restored; if that was interrupted, run kvctl backup restore again"
-"""Why a node refuses clients and coordinators. It is also the `problem` of its report."""
 
 
 class BackupValue(Struct, frozen=True, array_like=True, gc=False):

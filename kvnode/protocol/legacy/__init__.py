@@ -1,4 +1,5 @@
 """The sentences on which older releases rely. No other code decides anything by a sentence.
 
+failures.py  those of failed requests, and of refusals between members
 events.py    those of events, in replies, histories, audit records and recordings
 """

@@ -18,6 +18,8 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta
 
 from kvnode import config
+from kvnode.protocol import causes
+from kvnode.protocol.failures import Failure
 
 MARK = b"\xff\xff\xff"
 """How a header begins. Nothing sorts higher, so `key >= MARK` tells whether a key begins with it."""
@@ -97,12 +99,12 @@ def are_usual(keys: Sequence[bytes]) -> bool:
     return short and (MARK[0] not in joined or max(keys) < MARK)
 
 
-def key_problem(db: int, key: bytes) -> str:
-    """Why this is no key of a database, as a sentence; empty if it is one."""
+def key_problem(db: int, key: bytes) -> Failure | None:
+    """Why this is no key of a database; None if it is one."""
     number, own = split_key(key) if db == STORED else (db, key)
     most = config.TABLE_KEY_BYTES_MAX if number == TABLES else config.KEY_BYTES_MAX
     if not 0 < len(own) <= most:
-        return f"a key has 1 to {most} bytes here, this one has {len(own)}"
+        return causes.BAD_KEY_LENGTH(limit=most, size=len(own))
     if db == STORED and key >= MARK and (number == PAGES or stored_key(number, own) != key):
-        return "this is not the stored key of any database"
-    return ""
+        return causes.BAD_STORED_KEY()
+    return None

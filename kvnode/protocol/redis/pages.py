@@ -52,10 +52,6 @@ BULK_LOAD_PROTOCOL, NAME_TREE, SCORE_TREE = 7, b"names", b"scores"
 ANCHOR = 0
 RECEIPTS = b"\0\0\0\0receipts"
 """How an id ends that belongs to no collection."""
-NO_SINGLE_VALUE = "which cannot be read as one value"
-"""How the error ends for a get of a stream, or of a collection that is larger than any value."""
-TOO_MUCH_AT_ONCE = "MB of large collections at once"
-"""Part of the errors for a command that reads or writes too many pages."""
 _SIZE = slice(len(HEAD_MARK), len(HEAD_MARK) + 8)
 
 Number: TypeAlias = Annotated[int, Meta(ge=0, lt=1 << 47)]

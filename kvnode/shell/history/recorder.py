@@ -22,11 +22,11 @@ from kvnode.core.metering.instruments import Instruments, TimeSpent
 from kvnode.core.metering.record import RequestRecord
 from kvnode.core.node import Node
 from kvnode.core.state.budget import Background
-from kvnode.protocol import events
+from kvnode.protocol import causes, events
 from kvnode.protocol.activity import ProcessPause, SlowRequest
 from kvnode.protocol.history import AskHistory, HistoryRows, ProbeReply
 from kvnode.protocol.measurements import COUNTERS, LinkFigures, NodeSample
-from kvnode.protocol.messages import Error, Failed, NodeReport
+from kvnode.protocol.messages import Failed, NodeReport
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import Address, Millis, NodeId
 from kvnode.shell.clients import label_of
@@ -175,10 +175,8 @@ class Recorder(Instruments):
         """Hand the request to the thread."""
         local = self._local
         if len(self.reads) >= config.HISTORY_READS_MAX:
-            text = f"{len(self.reads)} reads of the history are under way"
-            local.outbox.send(
-                client, Failed(request.rid, local.routes.epoch, Error.OVERLOADED, text)
-            )
+            failure = causes.TOO_MANY_PENDING(limit=len(self.reads), what="reads of the history")
+            local.outbox.send(client, Failed.of(failure, request.rid, local.routes.epoch))
             return True
         read = HistoryRead(request, local.cluster_wall)
         self.reads.append((client, local.now + config.HISTORY_READ_MS, read))

@@ -16,11 +16,10 @@ from kvnode.core.metering.outcomes import TWO_VERSIONS
 from kvnode.core.metering.record import RequestRecord
 from kvnode.protocol import requests as m
 from kvnode.protocol.activity import ClientLabel
+from kvnode.protocol.failures import CAUSES
 from kvnode.protocol.measurements import OTHER_CLIENTS, ClientFigures, KeyFigures, rounded_ms
 from kvnode.protocol.transactions import Transact
 
-REDIRECTIONS = (m.STOPPING, m.LATE_FOR_STRONG, m.AFTER_DEADLINE)
-"""After these a native client tries again by itself."""
 FIXARRAY = 0x90
 ARRAY_16 = 0xDC
 """How msgpack begins an array of up to 15 elements, and one of up to 65,535."""
@@ -55,7 +54,7 @@ class TrafficMeter:
 
     def on_failed(self, client: ClientLabel, reply: m.Failed) -> None:
         """A native client gets an error."""
-        if reply.message not in REDIRECTIONS:
+        if reply.cause not in CAUSES or CAUSES[reply.cause].level == "error":
             self.usage_of(client).errors[reply.error.name.lower()] += 1
 
     def on_request(self, record: RequestRecord) -> None:

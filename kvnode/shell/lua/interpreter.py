@@ -22,7 +22,8 @@ from kvnode.core.functions.content import SYNTAX, Changes, Refused, refused_read
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult, Step
 from kvnode.core.functions.packing import pack_reply
 from kvnode.fronts.redis.scripts.calls import JobKeys, ScriptKeys
-from kvnode.fronts.redis.scripts.requests import NOT_COMPILED, WRITES, sha_of, split_mode
+from kvnode.fronts.redis.scripts.requests import WRITES, sha_of, split_mode
+from kvnode.protocol import causes
 from kvnode.protocol.notifications import Publication
 from kvnode.protocol.redis.databases import MARK, split_key
 from kvnode.protocol.transactions import COMPILES, SCRIPT, KeyStep
@@ -62,6 +63,10 @@ BUSY = Problem("TRYAGAIN other scripts kept the Lua process of this node busy. N
 
 Begins = Callable[[ScriptJob, int], bool]
 """Is told the number of each step before the step, and tells whether there is still time for it."""
+
+
+class NotCompiled(Refused):
+    """A script has a syntax error."""
 
 
 def _no_attributes(*_: object) -> None:
@@ -287,6 +292,8 @@ class Interpreter:
                 if returned
                 else self._uncaught(value, source, line)
             )
+        except NotCompiled as error:
+            reply = error.problem
         except LuaMisuse as misuse:
             reply = Problem(str(misuse))
         if own.messages:
@@ -315,7 +322,8 @@ class Interpreter:
         code, no_writes = _shebang(source)
         function, problem = self._compile(code, b"@user_script")
         if function is None:
-            raise LuaMisuse(f"{NOT_COMPILED} (new function): {line_of(problem[:ERROR_BYTES_MAX])}")
+            failure = causes.SCRIPT_NOT_COMPILED(problem=line_of(problem[:ERROR_BYTES_MAX]))
+            raise NotCompiled(Problem.of(failure))
         self._compiled_bytes += len(source) + 512
         if self._compiled_bytes > 4 * config.SCRIPT_BYTES_MAX:
             self._compiled, self._compiled_bytes = {}, len(source)

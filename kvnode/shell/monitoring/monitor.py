@@ -19,8 +19,8 @@ from typing import NamedTuple
 from kvnode import config
 from kvnode.core.metering.outcomes import Outcomes
 from kvnode.core.node import Node
-from kvnode.core.state.caches import UNDECLARED
 from kvnode.core.state.outbox import Turn
+from kvnode.protocol import causes
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.ring import Ring
@@ -129,7 +129,7 @@ class Monitor:
         if not local.routes.is_member:
             return "it is not a member: kvctl cluster join"
         if local.standing.refusal:
-            return local.standing.refusal
+            return local.standing.refusal.sentence
         if not (self._caught_up or local.caches.complete):
-            return UNDECLARED
+            return causes.CACHES_UNKNOWN().sentence
         return "" if self._caught_up else "it does not count for quorums yet"

@@ -16,11 +16,9 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import accumulate
 
-from kvnode.protocol.backup.restores import UNFINISHED
+from kvnode.protocol import causes
 from kvnode.protocol.messages import Error, Failed, Got, Put, Scan, Scanned, Written
-from kvnode.protocol.requests import MAYBE_MADE_IN_EVENTUAL
 from kvnode.protocol.types import Record, decode_record
-from kvnode.sim.cases.variations import LEFT
 from kvnode.sim.judge.check import Violation
 from kvnode.sim.judge.history import Dot, Fate, dot_of
 from kvnode.sim.judge.transactions import Transaction
@@ -45,7 +43,7 @@ def failed_calls(calls: Iterable[Call]) -> Iterator[Violation]:
         request, reply = call.ask, call.result
         if isinstance(reply, Failed):
             conditional = isinstance(request, Put) and request.condition
-            if reply.message in (LEFT, UNFINISHED) or (
+            if reply.cause in (causes.CLIENT_CLOSED, causes.RESTORE_UNFINISHED) or (
                 conditional and reply.error == Error.CONFLICT
             ):
                 continue
@@ -60,7 +58,11 @@ def is_overtaken(call: Call, calls: Iterable[Call]) -> bool:
     client came first (docs/limits.md).
     """
     put, reply = call.ask, call.result
-    if type(put) is not Put or type(reply) is not Failed or reply.message != MAYBE_MADE_IN_EVENTUAL:
+    if (
+        type(put) is not Put
+        or type(reply) is not Failed
+        or reply.cause != causes.MAYBE_MADE_IN_EVENTUAL
+    ):
         return False
     return any(
         type(other.ask) is Put

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
-from kvnode.protocol.backup.restores import UNFINISHED
+from kvnode.protocol import causes
 from kvnode.sim.cases.case import Case, PlannedOp
 from kvnode.sim.cases.workloads import BANK, EXEC, LIST, MULTI, WATCH, keys_of
 from kvnode.sim.judge.check import Judgement, Violation
@@ -186,7 +186,11 @@ def told_of(words: Words, reply: Reply) -> list[Reply] | ErrorReply | None:
 def _outcome(transaction: Transaction) -> str:
     told = transaction.told
     if isinstance(told, ErrorReply):
-        return "restoring" if UNFINISHED in told.text else told.text.split()[0].lower()
+        return (
+            "restoring"
+            if causes.RESTORE_UNFINISHED.appears_in(told.text)
+            else told.text.split()[0].lower()
+        )
     return "watched" if told is None else "answered"
 
 

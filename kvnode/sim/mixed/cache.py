@@ -11,7 +11,8 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
-from kvnode.protocol.limits import NO_ROOM, PAIR_SETTING
+from kvnode.protocol import causes
+from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.redis.databases import split_key, stored_key
 from kvnode.protocol.types import NodeId
 from kvnode.sim.cases.campaign import HEALS_WITHIN_MS, upgrades
@@ -170,7 +171,10 @@ class CacheClients:
             self._open -= 1
             too_large = isinstance(reply, ErrorReply) and PAIR_SETTING in reply.text
             assert not too_large, f"a node takes the cache for another database: {reply.text}"
-            fate = fate_of(reply, may_fail=self._may_fail or NO_ROOM in str(reply))
+            fate = fate_of(
+                reply,
+                may_fail=self._may_fail or any(cause.appears_in(reply) for cause in causes.NO_ROOM),
+            )
             values = dict(zip(words[1:], reply, strict=True)) if isinstance(reply, list) else writes
             for key, value in values.items():
                 call = CacheCall(bool(writes), value, fate, invoked, timeline.now)

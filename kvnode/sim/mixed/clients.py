@@ -15,10 +15,10 @@ from msgspec.structs import replace
 
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
 from kvnode.core.values.store import ROOMY
+from kvnode.protocol import causes
 from kvnode.protocol.authors import TO_BE_NAMED
 from kvnode.protocol.backup.restores import BackupEntry
 from kvnode.protocol.context import encode_context
-from kvnode.protocol.limits import NO_ROOM
 from kvnode.protocol.messages import Condition, Get, Put, Written
 from kvnode.protocol.redis.databases import client_key, context_key, stored_key
 from kvnode.protocol.types import DEFAULT, MODES, STRONG, NodeId
@@ -246,7 +246,9 @@ class MixedClients:
             """A `set` that finds no room deletes the old value (docs/memcached.md)."""
             (words,), last = op.commands, self.packets.histories[op.key][-1]
             unknown = self._fills_begun > ended_before and last.fate is Fate.UNKNOWN
-            if words[0] == b"SET" and (unknown or NO_ROOM in str(replies[0])):
+            if words[0] == b"SET" and (
+                unknown or any(cause.appears_in(replies[0]) for cause in causes.NO_ROOM)
+            ):
                 delete = replace(
                     last, commands=((b"DEL", words[1]),), told=NO_REPLY, lingers=unknown
                 )

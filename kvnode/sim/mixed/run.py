@@ -20,6 +20,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.values.consensus import LOCKED
 from kvnode.core.values.store import FULL
+from kvnode.protocol import causes
 from kvnode.protocol.messages import Get, Got, Scan, Scanned
 from kvnode.protocol.redis.databases import split_key, stored_key
 from kvnode.protocol.types import ALL, DEFAULT, QUORUM, STRONG, NodeId
@@ -74,7 +75,6 @@ BACKUPS_JUDGED = 3
 """A group is looked for in so many backups after its first request."""
 WITH_TABLE, TABLE_RATE = (2, 8), 12
 """The seeds of every 16 that have DynamoDB clients, and their calls a second. No such seed upgrades."""
-NOT_EMPTY = "is not empty"
 
 
 def run_mixed(case: Case, tools: Tools, tell: Tell | None = None) -> CaseReport:
@@ -289,7 +289,7 @@ class MixedRun:
             if world.timeline.now - began > tenths(2 * RESTORED_FROM_MS):
                 breaker.mend()  # a disk may have failed after the end of its fault
             world.run(AGAIN_MS)
-            if NOT_EMPTY in why:
+            if causes.CLUSTER_NOT_EMPTY.appears_in(why) or causes.RESTORE_NOT_EMPTY.appears_in(why):
                 self._flush(clients)
         end()
         self._violations += reader.conclude()

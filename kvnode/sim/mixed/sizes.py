@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator
 from random import Random
 from typing import Any
 
-from kvnode.core.functions.replies import BUDGET_SETTING
+from kvnode.protocol import causes
 from kvnode.protocol.types import NodeId
 from kvnode.sim.cases.campaign import upgrades
 from kvnode.sim.cases.case import Case
@@ -203,14 +203,14 @@ class SizeClient:
             self._next()
 
         commands = list(read.commands)
-        if BUDGET_SETTING in str(read.replies[0]):
+        if causes.TRANSACTION_OVER_BUDGET.appears_in(read.replies[0]):
             # A get of a plain value does not check this limit, whose least real value it cannot reach.
             commands = [MULTI, *commands, EXEC]
         self._send(node, commands, on_replies)
 
     def _awaits_upgrade(self, error: ErrorReply) -> bool:
         """Nobody can publish beside a member of an early release: docs/redis.md "Pub/sub"."""
-        return upgrades(self._case) and "notifications need member protocol" in error.text
+        return upgrades(self._case) and causes.NOTIFICATIONS_NEED_UPGRADE.appears_in(error.text)
 
     def conclude(self, outcomes: Counter[str]) -> Iterator[Violation]:
         """All is mended, and the limits are lifted. Reads every key, and yields what is wrong."""

@@ -26,13 +26,12 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.protocol.backup.restores import BackupEntry, BackupValue
 from kvnode.protocol.messages import Failed, Get, Got, Put, Scan, Written
 from kvnode.protocol.redis.databases import client_key, stored_key
-from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.types import STRONG, Version
 from kvnode.sim.cases.transactions import unexplained
-from kvnode.sim.cases.variations import LEFT
 from kvnode.sim.cases.workloads import keys_of
 from kvnode.sim.judge.check import Violation
 from kvnode.sim.judge.history import Fate
@@ -320,7 +319,7 @@ class GroupVerdict:
         calls = [call for call in self._calls(key) if all(_end(call) < end for end in ends)]
         for call in calls:
             if isinstance(call.result, Failed) and (
-                call.result.message == LEFT or call.expects is not ANY
+                call.result.cause == causes.CLIENT_CLOSED or call.expects is not ANY
             ):
                 continue
             before = [c for c in calls if isinstance(c.result, Written) and _end(c) < call.invoked]
@@ -372,7 +371,10 @@ def _is_eventual(call: Call) -> bool:
 
 def _is_refused_for_mode(transaction: Transaction) -> bool:
     replies = transaction.told if isinstance(transaction.told, list) else []
-    return any(isinstance(reply, ErrorReply) and EVENTUAL_KEY in reply.text for reply in replies)
+    return any(
+        isinstance(reply, ErrorReply) and causes.EVENTUAL_KEY.appears_in(reply.text)
+        for reply in replies
+    )
 
 
 def _reads_of_versions(run: ConversionRun) -> list[Call]:

@@ -12,7 +12,7 @@ from kvnode.core.values.hashtree import leaf_of
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.protocol import messages as m
-from kvnode.protocol.replication import BUSY
+from kvnode.protocol.refusals import BUSY
 from kvnode.protocol.types import NodeId
 from tests.harness.core.exchanges import KEY, PARTITION, ROOT, begun, down_to_keys, finished
 from tests.harness.core.hand import (

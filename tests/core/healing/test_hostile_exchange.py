@@ -12,7 +12,8 @@ from kvnode import config
 from kvnode.core.healing.exchange import PREFIX_BYTES
 from kvnode.core.values.hashtree import FAN_OUT, LEAVES, Span, leaf_of
 from kvnode.protocol import messages as m
-from kvnode.protocol.replication import BUSY
+from kvnode.protocol import refusals
+from kvnode.protocol.refusals import BUSY
 from kvnode.protocol.ring import Partition
 from tests.harness.core.exchanges import (
     KEY,
@@ -105,7 +106,7 @@ def test_a_partition_that_is_not_ours_together_is_refused(partition: int) -> Non
         m.CompareTree(rid=1, step=1, epoch=1, partition=partition, spans=()),
         m.CompareKeys(rid=1, step=1, epoch=1, partition=partition, spans=(), dots=()),
     ):
-        assert "not one of ours" in one(N5, hand.say(N5, ask), m.ReplicaRefused).reason
+        assert one(N5, hand.say(N5, ask), m.ReplicaRefused).reason == refusals.NOT_SHARED
 
 
 def test_keys_of_another_partition_are_not_told() -> None:

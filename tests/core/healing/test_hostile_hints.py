@@ -10,9 +10,9 @@ import pytest
 
 from kvnode import config
 from kvnode.config import Settings
-from kvnode.core.healing.hints import FULL
 from kvnode.core.values.versions import held_of
 from kvnode.protocol import messages as m
+from kvnode.protocol import refusals
 from kvnode.protocol.types import NodeId, Version, decode_record, encode_record
 from tests.harness.cases import later
 from tests.harness.core.hand import (
@@ -56,11 +56,11 @@ def test_a_malformed_record_is_refused_wherever_it_comes_from(record: bytes) -> 
     other = keys_of(N2, N4, N3)[0]
     read = next(x for _, x in hand.say(CLIENT, get(KEY, r=2)) if isinstance(x, m.ReadReplica))
     sent = hand.hear(N2, m.WriteReplica(rid=1, epoch=1, key=KEY, record=record, deadline=LATER))
-    assert one(N2, sent, m.ReplicaRefused).reason == "malformed record"
+    assert one(N2, sent, m.ReplicaRefused).reason == refusals.MALFORMED
     sent = hand.hear(
         N2, m.KeepHint(rid=2, epoch=1, owner=N4, key=other, record=record, deadline=LATER)
     )
-    assert one(N2, sent, m.ReplicaRefused).reason == "malformed record"
+    assert one(N2, sent, m.ReplicaRefused).reason == refusals.MALFORMED
 
     for peer in (N2, N5):
         hand.say(peer, m.ReplicaRead(read.rid, record or b"\0"))
@@ -160,7 +160,7 @@ def test_a_flood_of_hints_is_bounded_refused_by_name_and_costs_no_hint_that_was_
         if isinstance(answer, m.HintKept):
             acked.append(key)
         else:
-            assert answer == m.ReplicaRefused(rid, FULL)
+            assert answer == m.ReplicaRefused(rid, refusals.HINTS_FULL)
     assert 15 < len(acked) < 30
     assert hand.node.hints.kept.bytes <= 8_000
     assert {key for _, key in hand.store.kept} == set(acked)
@@ -196,7 +196,7 @@ def test_a_hint_for_this_node_itself_or_for_a_stranger_is_refused(owner: str) ->
             rid=1, epoch=1, owner=NodeId(owner), key=KEY, record=blob(version(1, 0)), deadline=LATER
         ),
     )
-    assert "no hint can be kept" in one(N3, sent, m.ReplicaRefused).reason
+    assert one(N3, sent, m.ReplicaRefused).reason == refusals.HINT_FOR_NOBODY
     assert not hand.store.kept
 
 

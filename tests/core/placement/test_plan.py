@@ -13,6 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kvnode.core.placement.plan import plan_of, without
+from kvnode.protocol import causes
 from kvnode.protocol.limits import newcomer_problem
 from kvnode.protocol.requests import Change, ChangeKind, Plan
 from kvnode.protocol.ring import JOINING, LEAVING, NORMAL, Member, Move, Ring
@@ -214,8 +215,12 @@ AGED = msgspec.structs.replace(FIVE, removed=(outside(N7),), leaving=(N5,))
 @pytest.mark.parametrize(
     ("ring", "changes", "why"),
     [
-        (FIVE, [join(N5)], "n5 is a member already"),
-        (FIVE, [join(N6, address="127.0.0.1:7002")], "n6 has the address of n2"),
+        (FIVE, [join(N5)], str(causes.ALREADY_MEMBER(node="n5"))),
+        (
+            FIVE,
+            [join(N6, address="127.0.0.1:7002")],
+            str(causes.ADDRESS_TAKEN(node="n6", other="n2", address="")),
+        ),
         (FIVE, [join(N6), join(N7, address="127.0.0.1:7006")], "the same address"),
         (AGED, [join(N7)], "its disk never returns"),
         (AGED, [replace(N1, N7)], "its disk never returns"),
@@ -223,7 +228,7 @@ AGED = msgspec.structs.replace(FIVE, removed=(outside(N7),), leaving=(N5,))
         (AGED, [leave(N1), leave(N2), leave(N3), leave(N4)], "no member would be left"),
         (FIVE, [leave(N6)], "n6 is no member"),
         (FIVE, [replace(N6, N7)], "n6 is no member"),
-        (FIVE, [replace(N1, N2)], "n2 is a member already"),
+        (FIVE, [replace(N1, N2)], str(causes.ALREADY_MEMBER(node="n2"))),
         (FIVE, [force(N6)], "n6 is no member"),
         (FIVE, [replace(N1, N6), replace(N2, N6)], "n6 is part of two changes"),
         (FIVE, [leave(N1), replace(N1, N6)], "n1 is part of two changes"),
@@ -250,7 +255,7 @@ def test_a_removal_by_force_does_not_wait_for_what_is_pending() -> None:
 
 def test_a_newcomer_of_which_nothing_is_wrong_may_join() -> None:
     """The rule that staging asks, too."""
-    assert newcomer_problem(FIVE, N6, outside(N6).address) == ""
+    assert newcomer_problem(FIVE, N6, outside(N6).address) is None
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ from kvnode import config
 from kvnode.core.functions import Reply, Simple, pack_step
 from kvnode.core.functions.content import NOT_AN_INTEGER, too_large
 from kvnode.core.functions.packing import unpack_reply
+from kvnode.protocol import causes
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import AUTHOR_BIT, NO_BALLOT, STRONG, Ballot
 from tests.harness.core.hand import (
@@ -161,7 +162,7 @@ def test_a_node_that_refuses_requests_by_now_proposes_nothing():
     """Its clock has jumped while it waited for promises, so it cannot tell what has expired."""
     hand = Hand()
     prepare = one(N2, hand.say(CLIENT, INCR), m.PrepareRegisters)
-    hand.local.standing.refuse("a test", "the clock is wrong")
+    hand.local.standing.refuse("a test", causes.CLOCK_WRONG(seconds=99, direction="behind"))
     sent = hand.say(N2, vote_promised(prepare.rid, NO_BALLOT, b""))
     failed = one(CLIENT, sent, m.Failed)
     assert (failed.error, failed.maybe_applied, to(N2, sent)) == (m.Error.REFUSED, False, [])

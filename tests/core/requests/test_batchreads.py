@@ -11,6 +11,7 @@ from kvnode import config
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.values.consensus import Register, encode_register, pack_ballot
 from kvnode.core.values.store import Aside
+from kvnode.protocol import causes
 from kvnode.protocol import messages as m
 from kvnode.protocol.ring import Move, Partition
 from kvnode.protocol.transactions import KeyStep
@@ -66,7 +67,7 @@ def test_an_owner_confirms_only_the_same_copy_under_the_same_ring(mode: int) -> 
     """And none while it stands aside."""
     asked = glance(holding(mode), mode)
     aside = holding(mode)
-    aside.local.standing.refuse("test", "it may be a copy")
+    aside.local.standing.refuse("test", causes.DISK_OUTDATED(node="n2"))
     for hand, question, differing in (
         (holding(mode), asked, []),
         (newest(), asked, [0]),

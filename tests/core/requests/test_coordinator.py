@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.values.consensus import Register, encode_register
+from kvnode.protocol import causes
 from kvnode.protocol import messages as m
 from kvnode.protocol.context import encode_context
 from kvnode.protocol.types import ALL, EVENTUAL, NO_BALLOT, NodeId, decode_record
@@ -262,7 +263,9 @@ def test_a_put_that_would_leave_too_many_siblings_is_refused_and_one_with_their_
     hand.keep(KEY, record)
     failed = one(CLIENT, hand.say(CLIENT, put(siblings=True)), m.Failed)
     assert (failed.error, failed.maybe_applied) == (m.Error.CONFLICT, False)
-    assert f"{config.SIBLINGS_MAX} siblings" in failed.message
+    assert failed.failure == causes.TOO_MANY_SIBLINGS(
+        count=config.SIBLINGS_MAX, limit=config.SIBLINGS_MAX
+    )
     assert hand.holds(KEY) == record
     assert values(write(hand, put(value=b"one", context=context(KEY, *record)))[1].records[0]) == [
         b"one"

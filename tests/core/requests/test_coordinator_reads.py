@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.requests.quorum import PutQuorum, Quorum
 from kvnode.core.requests.rules import needed_r, needed_w
+from kvnode.protocol import causes
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import ALL, EVENTUAL, MAJORITY, QUORUM, NodeId
 from tests.harness.core.coordinating import FIVE, KEY, OLD, OTHER, ask, peers
@@ -133,7 +134,7 @@ def test_an_owner_that_refuses_a_read_is_replaced_by_another_at_once() -> None:
             1,
             2,
         )
-        assert failed.message.startswith("r=2 cannot be met")
+        assert (failed.cause, failed.need) == (causes.OWNER_FAILED, 2)
 
 
 def test_an_unreachable_owner_is_replaced_by_another_at_once() -> None:
@@ -198,8 +199,8 @@ def test_a_get_past_its_deadline_fails_and_names_the_owners_that_were_silent() -
 )
 def test_r_and_w_mean_owners_there_are(asked: int, owners: int, need: int) -> None:
     """Default and `quorum` are a majority, `all` is all, of the owners this key has."""
-    assert needed_r(asked, EVENTUAL, owners) == (need, "")
-    assert needed_w(asked, EVENTUAL, owners) == (need, "")
+    assert needed_r(asked, EVENTUAL, owners) == (need, None)
+    assert needed_w(asked, EVENTUAL, owners) == (need, None)
 
 
 @pytest.mark.parametrize("asked", [4, 99, -4, 2**40])
@@ -223,7 +224,8 @@ def test_mode_quorum_refuses_numbers_whose_reads_and_writes_need_not_overlap(own
     assert rs and ws
     assert min(rs) + min(ws) > owners
     assert 2 * min(ws) > owners
-    assert "majority" in needed_w(1, QUORUM, 3)[1] and "overlap" in needed_r(1, QUORUM, 3)[1]
+    assert needed_w(1, QUORUM, 3)[1].cause == causes.WRITE_QUORUM_TOO_SMALL
+    assert needed_r(1, QUORUM, 3)[1].cause == causes.READ_QUORUM_TOO_SMALL
 
 
 def test_a_get_is_refused_at_once_when_no_fallback_has_anything_of_its_key() -> None:

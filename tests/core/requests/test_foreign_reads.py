@@ -9,8 +9,8 @@ from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.state.intake import Delivery
 from kvnode.core.state.registerlog import RegisterLog
 from kvnode.core.values.consensus import Register, encode_register
+from kvnode.protocol import causes
 from kvnode.protocol import messages as m
-from kvnode.protocol.requests import STOPPING
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import EVENTUAL, QUORUM, STRONG, Ballot, Intent
 from tests.harness.core.hand import CLIENT, N1, WALL, blob, get, one, ring_of, to, values
@@ -179,7 +179,7 @@ def test_a_stopping_owner_takes_no_get_over():
     owner = five.nodes[five.first]
     owner.node.admission.stopping = Stopping(owner.local, b"port")
     _, refusal = to(N1, owner.hear(N1, *to(five.first, five.get(five.key))))
-    assert refusal.message == STOPPING
+    assert refusal.cause == causes.STOPPING
 
 
 def test_room_for_records_is_reserved_and_is_small_without_memory():

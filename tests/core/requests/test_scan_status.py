@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.protocol import messages as m
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.types import ALL, NodeId
@@ -97,7 +98,11 @@ def test_a_scan_does_with_r_owners_of_every_partition_and_fails_with_fewer() -> 
     one(N2, hand.hear(CLIENT, scan()), m.ScanReplica)
     failed = one(CLIENT, hand.wait(560), m.Failed)
     assert failed.error == m.Error.UNAVAILABLE
-    assert failed.message.startswith("r=2 cannot be met in partition 0")
+    assert (
+        failed.cause == causes.PARTITION_UNAVAILABLE
+        and "=2 " in failed.sentence
+        and " 0:" in failed.sentence
+    )
 
 
 @pytest.mark.parametrize(

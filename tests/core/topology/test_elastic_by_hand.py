@@ -12,8 +12,9 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.protocol import messages as m
+from kvnode.protocol.refusals import LOST_VOTES
 from kvnode.protocol.ring import Member, Move, Partition, Ring
-from kvnode.protocol.topology import LOST_VOTES, Purpose
+from kvnode.protocol.topology import Purpose
 from kvnode.protocol.types import AUTHOR_BIT, STRONG, NodeId
 from tests.harness.core.hand import (
     CLIENT,

@@ -86,7 +86,7 @@ def test_a_name_may_stand_for_several_machines(
     assert endpoints.dialled((f"kv:{port}",)) == (f"127.9.9.9:{port}", f"127.0.0.1:{port}")
     with Client(f"kv:{port}") as client:
         assert client.admin.ring().members
-    with pytest.raises(NoEndpoint, match="no machine is known as elsewhere"):
+    with pytest.raises(NoEndpoint, match="elsewhere"):
         Client("elsewhere:7001")
 
 

@@ -18,6 +18,7 @@ import zmq
 from kvctl import AsyncClient, Client, Indeterminate, KvError, Misused, Unavailable
 from kvctl.client.items import Item
 from kvctl.client.pool import shared_author
+from kvnode.protocol import causes
 from tests.conftest import eventually
 from tests.harness.kvctl.smallnode import SmallNode
 from tests.harness.kvctl.waited import count_waits_only, takes_between
@@ -107,7 +108,7 @@ def test_a_put_to_nodes_that_ended_long_ago_was_certainly_not_applied(
     (socket,) = pump.links.sockets()
     assert eventually(lambda: not socket.get(zmq.EVENTS) & zmq.POLLOUT), "it is still connected"
     monkeypatch.setattr("kvctl.client.links.DIAL_S", 0.0)  # the connection is an old one
-    with kv, pytest.raises(Unavailable, match="no owner of this key can be reached") as raised:
+    with kv, pytest.raises(Unavailable, match=causes.NO_OWNER.sentence) as raised:
         kv.put("k", b"w")
     assert raised.value.applied == "no"
 

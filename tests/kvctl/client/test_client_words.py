@@ -20,6 +20,7 @@ from kvctl.client.operations import Operations
 from kvctl.client.requests import GetOptions, PutOptions
 from kvnode.core.functions import HASH, STRING, Content
 from kvnode.core.functions.stored import meta_of
+from kvnode.protocol import causes
 from kvnode.protocol.messages import Get, Got
 from kvnode.protocol.types import Version, encode_record
 from tests.harness.kvctl.smallnode import SmallNode
@@ -137,7 +138,7 @@ def test_what_makes_no_sense_is_refused_with_a_sentence(
 
 def test_an_error_names_its_key(kv: Client) -> None:
     """A log has nothing but the error."""
-    with pytest.raises(NotFound, match=r"^'cart:7': the key has no value$") as gone:
+    with pytest.raises(NotFound, match=f"^'cart:7': {causes.NOT_FOUND()}$") as gone:
         kv.get("cart:7")
     assert gone.value.key == b"cart:7"
     assert repr(gone.value) == """NotFound("'cart:7': the key has no value")"""

@@ -24,6 +24,7 @@ from kvctl import (
     union_by,
 )
 from kvctl.client.merge import Merge, merged
+from kvnode.protocol import causes
 from kvnode.protocol.types import Version, encode_record
 from tools.live.procs import Cluster
 
@@ -180,8 +181,9 @@ def test_no_sibling_is_dropped_unasked(kv: Client) -> None:
     """Without a merge an update writes nothing, and says which merges there are."""
     fork(kv, "u:5", b"milk,eggs", b"milk,bread")
     for call in (lambda: kv.update("u:5", lambda old: old), lambda: kv.get_merged("u:5")):
-        with pytest.raises(Conflict, match=r"2 siblings.*merge=union .*union_by.*last_write"):
+        with pytest.raises(Conflict) as raised:
             call()
+        assert raised.value.message == causes.NO_MERGE(count=2).sentence
     assert len(kv.fetch("u:5").siblings) == 2
     with pytest.raises(Invalid, match=r"not JSON.*union_by"):
         kv.get_merged("u:5", union)

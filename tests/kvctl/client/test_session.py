@@ -8,6 +8,7 @@ from kvctl.client import requests
 from kvctl.client.errors import Indeterminate, NoEndpoint, Unavailable
 from kvctl.client.session import Call, Session
 from kvnode.core.placement.founding import found, parse_members
+from kvnode.protocol import causes
 from kvnode.protocol.messages import (
     CommitPlan,
     Committed,
@@ -85,7 +86,7 @@ def test_a_write_that_nobody_answered_names_the_node_and_says_to_read_first() ->
 
     assert isinstance(call.outcome, Indeterminate)
     name = next(member.id for member in RING.members if member.address in call.outcome.message)
-    assert call.outcome.message == f"{name} ({call.address}) did not answer in time"
+    assert call.outcome.message == causes.TIMEOUT(node=f"{name} ({call.address})").sentence
     assert call.outcome.about(b"k").hint == "kvctl get k, before you write it again"
 
 

@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from kvctl.client import requests
 from kvctl.client.errors import Conflict, Indeterminate
+from kvnode.protocol import causes
 from kvnode.protocol.messages import Error, Failed, Hello, Put
-from kvnode.protocol.requests import AFTER_DEADLINE, STOPPING
 from kvnode.protocol.transactions import KeyStep, Transact
 from tests.harness.kvctl.sessions import owners, put, sent, session, start, welcome
 
@@ -138,7 +138,7 @@ def test_a_client_whose_clock_stood_still_learns_that_from_its_only_node(mode):
     s = session()
     call = start(s, requests.put(s, 2_000, "k", None, mode=mode))
     call.pinned, stale = sent(s)
-    s.receive(FIRST, [Failed(stale.rid, 1, Error.REFUSED, AFTER_DEADLINE)])
+    s.receive(FIRST, [Failed.of(causes.AFTER_DEADLINE(), stale.rid, 1)])
     s.tick(s.now + 0.125)
 
     tell_time(s, WALL + DAY_MS)
@@ -199,7 +199,7 @@ def test_a_call_outlasts_a_stop_of_all_its_owners():
     call = start(s, requests.get(s, 2_000, "k"))
     for _ in owners(b"k"):
         address, request = sent(s)
-        s.receive(address, [Failed(request.rid, 1, Error.REFUSED, STOPPING)])
+        s.receive(address, [Failed.of(causes.STOPPING(), request.rid, 1)])
     s.tick(s.now + 0.05)
 
     assert call.outcome is None and sent(s)[0] == FIRST

@@ -11,6 +11,7 @@ import pytest
 from kvctl import AsyncClient, Client, Conflict, Invalid, NotFound
 from kvctl.client.items import Item
 from kvctl.client.typed.codec import Codec
+from kvnode.protocol import causes
 from kvnode.protocol.types import Version, encode_record
 from tests.harness.kvctl.smallnode import SmallNode
 
@@ -92,5 +93,5 @@ def test_siblings_are_joined_or_refused() -> None:
     assert sets.merge is not None
     assert sets.merge(item) == b'["bread","eggs","milk"]'
 
-    with pytest.raises(Conflict, match="2 siblings"):
+    with pytest.raises(Conflict, match=causes.HAS_SIBLINGS(count=2).sentence):
         Codec(set[str]).value_of(item)

@@ -16,6 +16,7 @@ from kvnode.core.values.damage import (
 )
 from kvnode.core.values.hashtree import leaf_of
 from kvnode.core.values.leafsets import leaf_set
+from kvnode.protocol import causes
 from kvnode.protocol.messages import ChangeKind, Failed, RunScrub, Status, WaiveVotes
 from kvnode.protocol.types import Ballot, time_to_wall
 from kvnode.sim.world.world import World
@@ -184,7 +185,11 @@ def test_a_loss_without_another_owner_fails_check_and_scans_until_it_is_waived()
     world = with_lost_leaf()
     assert "has lost the only copy" in finding(world).detail
     reply = world.wait(world.scan("n1")).result
-    assert isinstance(reply, Failed) and "n1 has lost the only copy" in reply.message
+    assert (
+        isinstance(reply, Failed)
+        and reply.cause == causes.ONLY_COPY_LOST
+        and "n1" in reply.sentence
+    )
     assert get(world, "other", "strong") == [b"v"]
     world.order("n1", WaiveVotes(1))
     world.run(100)

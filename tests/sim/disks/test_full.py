@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvnode.core.values.store import EXHAUSTED, FULL, OVERFULL, ROOMY
+from kvnode.protocol import causes
 from kvnode.protocol.messages import ChangeKind, Error, Failed
 from kvnode.sim.world.clock import tenths
 from kvnode.sim.world.network import Weather
@@ -63,7 +64,7 @@ def test_without_any_room_deletes_are_refused_too_and_reads_go_on() -> None:
     ask(world, "n1", "SET a 1")
     fill(world, EXHAUSTED, *world.names)
 
-    assert "no room even for deletes" in ask(world, "n1", "DEL a")[0].text
+    assert causes.DISK_EXHAUSTED.appears_in(ask(world, "n1", "DEL a")[0].text)
     assert ask(world, "n1", "GET a") == [b"1"]
 
 
@@ -120,7 +121,11 @@ def test_a_node_with_room_begins_no_write_that_too_few_others_could_take() -> No
 
     for mode in ("eventual", "strong"):
         failed = world.wait(world.put("k", "1", "n1", mode=mode)).failed
-        assert "the disks of n" in failed.message and not failed.maybe_applied
+        assert (
+            failed.cause == causes.DISK_FULL
+            and " and of n" in failed.message
+            and not failed.maybe_applied
+        )
     assert ask(world, "n1", "GET k") == [None]
     assert world.wait(world.put("k", "1", "n1", w=1)).written
 

@@ -6,6 +6,7 @@ import pytest
 
 from kvnode import config
 from kvnode.core.caches.evictor import Evictor
+from kvnode.protocol import causes
 from kvnode.protocol import messages as m
 from kvnode.protocol.annotations import Annotate, Annotation
 from kvnode.protocol.caches import budget_name
@@ -117,8 +118,8 @@ def test_with_a_member_down_tombstones_fill_the_cache_and_it_alone_refuses() -> 
     replies = fill(world, 40, "x" * 100)
 
     assert set(replies[:15]) == {b"OK"}
-    assert "over its budget" in str(replies[-1])
-    assert "over its budget" in str(cached(world, "MSET a 1 b 2"))
+    assert causes.CACHE_FULL.appears_in(replies[-1])
+    assert causes.CACHE_FULL.appears_in(cached(world, "MSET a 1 b 2"))
     assert cached(world, "SET k v", 0) == b"OK"
     world.restart("n3")
     world.run_until(lambda: largest(world) < 2_000)

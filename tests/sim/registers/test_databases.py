@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kvnode.protocol import causes
 from kvnode.protocol import messages as m
 from kvnode.protocol.context import encode_context, join
 from kvnode.protocol.redis.databases import HEADERS, MARK, STORED, stored_key
@@ -122,7 +123,7 @@ def test_the_limits_count_the_key_that_the_client_sent() -> None:
             m.Scan(1, long, b"", 1, 0, 1_000, db=db),
             m.Transact(1, (KeyStep(b"k", b"RENAME", more=(long,)),), 1_000, db=db),
         ):
-            assert "this one has 1025" in answer(hand, request).message
+            assert answer(hand, request).failure == causes.BAD_KEY_LENGTH(limit=1024, size=1025)
 
 
 @pytest.mark.parametrize("spoiler", ["KEYS *", "GET", "WATCH"])

@@ -5,6 +5,7 @@ import pytest
 from kvnode import config
 from kvnode.core.admission.undeclared import HeldRequests
 from kvnode.fronts.redis.connection import RedisConnection
+from kvnode.protocol import causes
 from kvnode.protocol.annotations import Annotate, Annotation
 from kvnode.protocol.caches import MEMCACHED_DATABASE, budget_name
 from kvnode.protocol.messages import Get
@@ -112,7 +113,7 @@ def test_a_new_disk_stores_no_stream_in_a_cache(world, monkeypatch):
         patch.setattr("kvnode.core.caches.declarations.Declarations._ask", lambda *_: None)
         world.restart("n3")
         world.run(1_000)
-        assert "which databases are caches" in ask(world, "n3", "SELECT 15", "XADD s * a 1").text
+        assert causes.CACHES_UNKNOWN.appears_in(ask(world, "n3", "SELECT 15", "XADD s * a 1").text)
     assert "a cache takes no stream" in ask(world, "n3", "SELECT 15", "XADD s * a 1").text
 
 

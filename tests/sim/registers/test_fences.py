@@ -6,6 +6,7 @@ import pytest
 
 from kvctl.scenarios.sessions import SimSessions
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.protocol.authors import TO_BE_NAMED, Name
 from kvnode.protocol.messages import Condition, Error
 from kvnode.protocol.requests import FENCING_PROTOCOL
@@ -153,4 +154,4 @@ def test_a_cache_refuses_an_attempt_that_may_have_outlived_its_fence():
     world.wait(put(world, None))
     world.run(config.CACHE_GRACE_MS + config.BALLOTS_DEAD_MS)
     world.node("n1").local.caches.budgets[0] = 1 << 30
-    assert "may have forgotten" in world.wait(attempt("n1")).failed.message
+    assert world.wait(attempt("n1")).failed.cause == causes.WRITE_ID_TOO_OLD

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from kvctl.scenarios.simulating import Wanted, run
 from kvnode.core.values.store import FULL
+from kvnode.protocol import causes
 from kvnode.protocol.backup.snapshots import OpenSnapshot, ReadSnapshot
 from kvnode.protocol.redis.pages import GROUPS_PROTOCOL, PAGED_PROTOCOL
 from kvnode.sim.mixed.jobs import await_collection, stored_contents
@@ -88,9 +89,9 @@ def test_a_full_disk_refuses_new_pending_entries_and_takes_acknowledgements(worl
 def test_no_group_is_stored_while_a_member_is_older_and_none_is_heard_afterwards() -> None:
     world = world_of(3, RARE)
     world.node("n1").local.protocol = PAGED_PROTOCOL
-    assert "finish the upgrade" in str(ask(world, "n1", CREATE))
+    assert causes.GROUPS_NEED_UPGRADE.appears_in(ask(world, "n1", CREATE))
     assert add(world, 1) == [b"1-0"]
-    assert "finish the upgrade" in str(ask(world, "n1", CREATE))
+    assert causes.GROUPS_NEED_UPGRADE.appears_in(ask(world, "n1", CREATE))
     assert world.node("n2").local.paged_keys.protocol_needed == PAGED_PROTOCOL
 
     world.node("n1").local.protocol = GROUPS_PROTOCOL

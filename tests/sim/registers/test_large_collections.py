@@ -14,6 +14,7 @@ from kvnode.core.topology.negotiation import Negotiation
 from kvnode.core.transactions.copies import Copies
 from kvnode.core.transactions.paged.collector import PageCollector
 from kvnode.core.values.store import FULL, OVERFULL
+from kvnode.protocol import causes
 from kvnode.protocol import messages as m
 from kvnode.protocol.backup.snapshots import OpenSnapshot, ReadSnapshot
 from kvnode.protocol.codec import NODE, Greeting
@@ -189,7 +190,7 @@ def test_a_lost_page_is_an_error_and_no_gap() -> None:
     world = with_queue()
     lose(world, pages(world)[2])
     for command in (READ, "LPOP q 60"):
-        assert "lost or damaged" in str(ask(world, "n1", command))
+        assert causes.PAGE_DAMAGED.appears_in(ask(world, "n1", command))
     assert ask(world, "n1", "LLEN q", "DEL q") == [60, 1]
 
 
@@ -321,7 +322,7 @@ def test_no_head_is_created_while_a_member_is_older() -> None:
     for machine in world.nodes.values():
         machine.local.protocol = 4
     assert "list exceeds maximum allowed size" in str(ask(world, "n1", PUSH))
-    assert "finish the upgrade" in str(ask(world, "n1", "XADD s * a b"))
+    assert causes.PAGES_NEED_UPGRADE.appears_in(ask(world, "n1", "XADD s * a b"))
     assert not any(machine.local.paged_keys.stored for machine in world.nodes.values())
 
 

@@ -511,13 +511,13 @@ def test_a_key_with_versions_does_not_become_a_register(world: World) -> None:
 
 
 @pytest.mark.parametrize(
-    ("more", "says"),
-    [({"w": 3}, "majority"), ({"siblings": True}, "siblings")],
+    ("more", "cause"),
+    [({"w": 3}, "strong_with_quorum"), ({"siblings": True}, "strong_with_siblings")],
 )
 def test_what_a_register_cannot_do_is_refused(
-    world: World, more: dict[str, int], says: str
+    world: World, more: dict[str, int], cause: str
 ) -> None:
     """Not accepted and ignored: said."""
     refused = world.wait(put(world, "v", **more)).failed
     assert refused.error == Error.INVALID
-    assert says in refused.message
+    assert refused.cause == cause

@@ -9,12 +9,12 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from kvnode.core.registers.acceptor import SECOND_VALUE
 from kvnode.core.registers.safety import assert_acceptable, assert_decided_once
 from kvnode.core.state.promises import Promises
 from kvnode.core.values.consensus import NOT_ACCEPTED, Register, encode_register
 from kvnode.protocol.consensus import KeyVote, Verdict, Votes
 from kvnode.protocol.messages import Put
+from kvnode.protocol.refusals import SECOND_VALUE
 from kvnode.protocol.transactions import ABORT, COMMIT, HOLD
 from kvnode.protocol.types import STRONG, Ballot, Intent, Version
 from kvnode.sim.world.clock import WALL

@@ -7,6 +7,7 @@ from random import Random
 import pytest
 
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import DEFAULT, EVENTUAL
 from kvnode.sim.world import lua
@@ -77,7 +78,7 @@ def test_a_chain_of_too_many_keys_is_refused_and_writes_nothing(world, monkeypat
     monkeypatch.setattr(config, "SCRIPT_RUNS_MAX", 5)
     ask(world, "n1", "MSET " + " ".join(f"k{n} k{n + 1}" for n in range(9)))
     script = b"local k = KEYS[1] while k do k = redis.call('getdel', k) end"
-    assert "name its keys in KEYS" in reply_to(world, script, b"k0").text
+    assert causes.TOO_MANY_SCRIPT_RUNS.appears_in(reply_to(world, script, b"k0").text)
     assert ask(world, "n1", "DBSIZE") == [9]
 
 
@@ -87,7 +88,7 @@ def test_a_script_with_an_eventual_key_fails_alone(world) -> None:
     names = [b"x", b"y", b"weak", b"z"]
     replies = [run_script(world, "n1", b"return redis.call('incr', '%b')" % n, b"k") for n in names]
     world.run_until(lambda: all(replies))
-    assert "mode eventual" in replies.pop(2)[0].text and replies == [[1]] * 3
+    assert causes.EVENTUAL_KEY.appears_in(replies.pop(2)[0].text) and replies == [[1]] * 3
 
 
 # ---- a run stands if the keys that it lacked have no value -------------------------------------

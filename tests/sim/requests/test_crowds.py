@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kvnode.protocol import causes
 from kvnode.protocol.messages import ChangeKind, Failed
 from kvnode.protocol.notifications import KeysChanged, WatchKeys
 from kvnode.sim.cases.limits import tiny_limits
@@ -69,7 +70,7 @@ def test_a_watch_too_many_is_refused() -> None:
 
     assert isinstance(first, KeysChanged)
     assert isinstance(second, Failed)
-    assert "1 watches" in second.message
+    assert second.cause == causes.TOO_MANY_WATCHES and " 1 " in second.sentence
 
 
 def test_messages_beyond_the_queue_are_refused_and_never_arrive() -> None:

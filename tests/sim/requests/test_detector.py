@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvnode.core.liveness.membership import DOWN, SUSPECT, UP
+from kvnode.protocol import causes
 from kvnode.protocol.events import PEER_DOWN, PEER_SUSPECTED, type_of
 from kvnode.sim.world.world import World
 from tests.harness.cases import some
@@ -154,7 +155,9 @@ def test_a_node_whose_clock_is_an_hour_off_coordinates_nothing_until_it_is_right
     world.wall_skew("n1", 3_600_000)
     world.run(1_000)
     refused = world.wait(world.put("k", "v", via="n1"))
-    assert "3600 s ahead" in refused.failed.message or "3599 s ahead" in refused.failed.message
+    assert refused.failed.failure in [
+        causes.CLOCK_WRONG(seconds=seconds, direction="ahead of") for seconds in (3599, 3600)
+    ]
     assert world.wait(world.put("k", "v", via="n2")).written
     world.wall_skew("n1", 0)
     world.run(1_000)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.protocol.messages import ChangeKind, Committed, Error
 from kvnode.protocol.notifications import RenewLease, WatchKeys
 from kvnode.sim.world.network import Weather
@@ -127,7 +128,7 @@ def test_a_join_and_a_leave_disconnect_nobody_and_lose_nothing(seed):
     world.add("n4")
     world.run(2_500)
     publisher = Client(world, "n4")
-    assert "no member" in str(publisher.ask("PUBLISH c outside"))
+    assert causes.NOT_A_MEMBER.appears_in(publisher.ask("PUBLISH c outside"))
     world.network.weather["n1", "n4"] = Weather(delay=1_000)
     for kind in (ChangeKind.JOIN, ChangeKind.LEAVE):
         assert isinstance(world.reshape("n2", (kind, "n4", "")), Committed)
@@ -221,7 +222,7 @@ def test_beside_an_older_release_only_blocking_pops_work_and_nothing_new_is_sent
         node.local.protocol = 3
     script = """EVAL "redis.call('set', KEYS[1], 1) redis.call('publish', 'c', 2)" 1 k"""
     for commands in (["SUBSCRIBE c"], [script], ["MULTI", "SET k 1", "PUBLISH c m", "EXEC"]):
-        assert "need member protocol 4" in str(ask(world, "n1", *commands))
+        assert causes.NOTIFICATIONS_NEED_UPGRADE.appears_in(ask(world, "n1", *commands))
     assert ask(world, "n1", "GET k") is None
     assert watch(world, b"k").error == Error.REFUSED
 

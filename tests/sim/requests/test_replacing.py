@@ -8,9 +8,10 @@ from msgspec.structs import replace
 from kvctl.scenarios.sessions import SimSessions
 from kvctl.scenarios.tools import SimTools
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.protocol.authors import TO_BE_NAMED
 from kvnode.protocol.messages import Error, Get, Put
-from kvnode.protocol.requests import LATE_FOR_STRONG, WITH_OTHERS, OtherValue, second_round
+from kvnode.protocol.requests import WITH_OTHERS, OtherValue, second_round
 from kvnode.protocol.types import ALL, DEFAULT, EVENTUAL, MODES, QUORUM, STRONG
 from kvnode.sim.cases.calm import failed_calls, stale_values
 from kvnode.sim.cases.tables import in_force
@@ -239,7 +240,7 @@ def test_an_attempt_that_outlasts_a_conversion_spares_the_strong_value(value, fo
     if value is None:  # its own tombstone tells of it
         assert late.result.error == Error.INDETERMINATE
     else:
-        assert late.result.message == LATE_FOR_STRONG
+        assert late.result.cause == causes.LATE_FOR_STRONG
 
 
 @pytest.mark.parametrize("forwarded", [False, True])
@@ -288,7 +289,7 @@ def test_a_write_that_was_seen_in_mode_eventual_is_not_made_again_in_mode_strong
     node = min(set(world.names) - set(owners)) if forwarded else owners[1]
     failed = send(world, node, put).result
     assert shown(world, mode="strong") == [b"later"]
-    assert failed.error == Error.INDETERMINATE and "before the key became strong" in failed.message
+    assert failed.error == Error.INDETERMINATE and failed.cause == causes.MAYBE_MADE_IN_EVENTUAL
 
 
 def test_a_retry_of_a_client_that_does_not_hedge_reaches_a_converted_key(world):

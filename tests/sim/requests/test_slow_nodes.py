@@ -3,6 +3,7 @@
 import pytest
 
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.protocol.messages import Error
 from kvnode.protocol.types import LOCAL
 from kvnode.sim.world.clock import tenths
@@ -130,7 +131,7 @@ def test_a_local_request_is_not_forwarded_to_another_rack():
 def test_local_is_refused_in_a_rack_without_an_owner_and_in_other_modes():
     world = started(nodes=4, racks=4)
     failed = world.wait(world.put("k", "v", world.stranger("k"), w=LOCAL)).failed
-    assert "no owner of this key is in rack" in failed.message and not failed.maybe_applied
+    assert failed.cause == causes.NO_LOCAL_OWNER and not failed.maybe_applied
     for mode in ("quorum", "strong"):
         call = world.get("k", world.owners("k")[0], r=LOCAL, mode=mode)
         assert world.wait(call).failed.error == Error.INVALID

@@ -11,6 +11,7 @@ import pytest
 
 from kvctl.scenarios.simulating import run
 from kvnode.config import Settings
+from kvnode.protocol import causes
 from kvnode.protocol.events import NODE_REMOVED
 from kvnode.protocol.messages import (
     Error,
@@ -115,7 +116,7 @@ def test_who_is_not_up_and_empty_does_not_join() -> None:
     """A plan adds only nodes that are there."""
     world = filled()
     told = world.ask("n1", StageChange(world.clients.next_number(), JOIN, NodeId("n9")))
-    assert isinstance(told, Failed) and "not known here" in told.message
+    assert isinstance(told, Failed) and told.cause == causes.UNKNOWN_NODE
 
     outside(world, "n4")
     told = world.ask("n1", StageChange(world.clients.next_number(), JOIN, NodeId("n4")))
@@ -123,7 +124,11 @@ def test_who_is_not_up_and_empty_does_not_join() -> None:
     world.crash("n4")
     world.run(6_000)
     told = world.reshape("n1")
-    assert isinstance(told, Failed) and told.error == Error.REFUSED and "up to join" in told.message
+    assert (
+        isinstance(told, Failed)
+        and told.error == Error.REFUSED
+        and told.cause == causes.JOINER_DOWN
+    )
 
 
 def test_a_node_outside_answers_no_client_and_is_owed_nothing() -> None:
@@ -171,7 +176,7 @@ def test_a_lost_majority_is_removed_by_force_and_what_is_left_serves() -> None:
     """
     world = filled(nodes=5)
     told = world.reshape("n1", (FORCE, "n5", ""))
-    assert isinstance(told, Failed) and "use leave or replace" in told.message
+    assert isinstance(told, Failed) and told.cause == causes.FORCE_WITH_MAJORITY
     world.crash("n3", "n4", "n5")
     world.run(5_000)
     changes = [(FORCE, name, "") for name in ("n3", "n4", "n5")]

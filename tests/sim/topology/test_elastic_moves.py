@@ -9,6 +9,7 @@ import pytest
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.healing.hints import Hints
+from kvnode.protocol import refusals
 from kvnode.protocol.messages import (
     AskPlan,
     CancelMoves,
@@ -214,7 +215,7 @@ def test_what_cannot_be_given_keeps_nothing_else_waiting_and_comes_once_lost_vot
 
     world.run(30_000)
     assert {move.partition for move in world.ring.moves} == stuck
-    assert "registers were lost" in world.node("n6").node.shaping.view().waiting
+    assert refusals.sentence_of(refusals.LOST_VOTES) in world.node("n6").node.shaping.view().waiting
     for name in ("n2", "n3"):
         told = world.ask(name, WaiveVotes(world.clients.next_number()))
         assert isinstance(told, Done) and told.count == len(voteless[name])

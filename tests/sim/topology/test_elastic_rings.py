@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.protocol.messages import (
     AskPlan,
     ClearStaged,
@@ -72,7 +73,9 @@ def test_a_commit_is_put_off_until_the_new_node_holds_the_last_ring() -> None:
 
     told = world.reshape("n1", (JOIN, "n5", ""))
 
-    assert isinstance(told, Failed) and "n5 is at epoch" in told.message, told
+    assert (
+        isinstance(told, Failed) and told.cause == causes.JOINER_BEHIND and "n5" in told.sentence
+    ), told
     assert (told.error, told.maybe_applied) == (Error.OVERLOADED, False)
     world.run(3 * config.KNOCK_MS)
     committed(world, "n1")
@@ -86,7 +89,10 @@ def test_a_minority_installs_no_ring_and_is_told_how_many_it_needs() -> None:
     world.run(4_000)
     told = world.reshape("n1", (LEAVE, "n5", ""))
     assert isinstance(told, Failed) and told.error == Error.UNAVAILABLE
-    assert "reaches 2 of 5 members, and 3 must agree" in told.message
+    assert (
+        causes.CHANGE_NEEDS_MAJORITY(node="", reachable=2, members=5, need=3).sentence
+        in told.sentence
+    )
     assert "start n3, n4, n5" in told.hint and "kvctl cluster force-remove" in told.hint
 
     committed(world, "n3", (JOIN, "n6", ""))
@@ -157,7 +163,7 @@ def test_where_most_disks_are_new_the_operator_is_told_the_way_out_and_it_is_one
     outside(world, "n4")
     told = world.reshape("n1", (JOIN, "n4", ""))
     assert isinstance(told, Failed) and told.error == Error.INDETERMINATE
-    assert "may have lost votes: n2, n3." in told.message and "force-remove" in told.message
+    assert told.failure == causes.CHANGE_VOTES_LOST(need=2, nodes="n2, n3")
 
     world.ask("n1", ClearStaged(world.clients.next_number()))
     world.crash("n2", "n3")

@@ -6,6 +6,7 @@ from functools import partial
 
 import pytest
 
+from kvnode.protocol import causes
 from kvnode.protocol.messages import (
     AskPlan,
     ChangeKind,
@@ -17,7 +18,7 @@ from kvnode.protocol.messages import (
     StageChange,
     StageRegroup,
 )
-from kvnode.protocol.requests import PLACEMENT_PROTOCOL, PLACEMENT_TOO_EARLY, REGROUP_PROTOCOL
+from kvnode.protocol.requests import PLACEMENT_PROTOCOL, REGROUP_PROTOCOL
 from kvnode.protocol.ring import PLACEMENTS
 from kvnode.sim.cases.reshaping import Watch
 from kvnode.sim.world.world import World
@@ -132,7 +133,7 @@ def test_groups_are_neither_staged_nor_committed_beside_an_older_member():
 
     commit = partial(CommitPlan, plan=plan.id, timeout_ms=1_000)
     for reply in (choose(world, "n1", keep=True), ask(world, "n1", commit)):
-        assert isinstance(reply, Failed) and reply.message == PLACEMENT_TOO_EARLY
+        assert isinstance(reply, Failed) and reply.cause == causes.PLACEMENT_NEEDS_UPGRADE
 
 
 def test_a_plan_of_the_fewest_moves_is_committed_only_as_such():

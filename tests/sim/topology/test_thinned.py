@@ -9,7 +9,8 @@ import pytest
 from kvnode import config
 from kvnode.core.transfer.source import Source
 from kvnode.protocol.messages import Failed, WaiveVotes
-from kvnode.protocol.replication import BUSY, ReplicaRefused
+from kvnode.protocol.refusals import BUSY
+from kvnode.protocol.replication import ReplicaRefused
 from kvnode.sim.world.world import World
 from tests.harness.sim.reshaping import FORCE, committed
 

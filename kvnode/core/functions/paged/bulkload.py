@@ -17,12 +17,13 @@ from msgspec.structs import replace
 from kvnode.core.functions.content import SYNTAX, Problem, Refused
 from kvnode.core.functions.paged.entries import SCORE_BYTES, Paged, pack_score
 from kvnode.core.functions.paged.tree import Tree
+from kvnode.protocol import causes
 from kvnode.protocol.redis.pages import NAME_TREE, SCORE_TREE, name_key
 
 _CHECKSUM_MODULUS = 1 << 47
 """The range of `Head.serial`."""
-OUT_OF_ORDER = Problem("ERR the parts of the sorted set are not in the order of its pages")
-TREES_DIFFER = Problem("ERR the sorted set was given other members by score than by name")
+OUT_OF_ORDER = Problem.of(causes.SET_PARTS_OUT_OF_ORDER())
+TREES_DIFFER = Problem.of(causes.SET_PARTS_DIFFER())
 
 
 def load_tree(paged: Paged, tree_name: bytes, members: dict[bytes, float]) -> Paged:

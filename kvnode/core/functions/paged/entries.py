@@ -24,6 +24,7 @@ from kvnode.core.functions.content import Content, Refused, refused_read
 from kvnode.core.functions.integers import INT_MAX
 from kvnode.core.functions.paged.reader import PageReader
 from kvnode.core.functions.paged.tree import Tree
+from kvnode.protocol import causes
 from kvnode.protocol.redis.kinds import LIST, SET, STREAM, STREAM_ID_BYTES, ZSET
 from kvnode.protocol.redis.pages import GROUPED_ROOTS, HASH_BYTES, Head, least_plain_bytes
 from kvnode.protocol.redis.streams import NO_ID
@@ -47,7 +48,7 @@ GROUP_TREES = (
     Tree(first_bytes=2 * HANDLE_BYTES + STREAM_ID_BYTES, has_ends=False),
 )
 """Names, pending entries, and those by their consumers."""
-STILL_LOADING = refused_read("ERR this sorted set is the temporary key of an unfinished copy")
+STILL_LOADING = refused_read(causes.COPY_UNFINISHED())
 
 
 def empty_trees(kind: int, count: int) -> tuple[Tree, ...]:

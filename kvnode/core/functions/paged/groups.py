@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from kvnode.core.functions.content import Problem, Refused
 from kvnode.core.functions.paged.entries import GROUP_TREES, HANDLE_BYTES, Paged
 from kvnode.core.functions.paged.tree import Tree, each_of
+from kvnode.protocol import causes
 from kvnode.protocol.redis.streams import STREAM_ID_BYTES, Consumer, ConsumerGroup, PendingEntry
 
 _GROUP = struct.Struct(">8s8sx16sq")
@@ -26,7 +27,7 @@ _NO_PARENT = bytes(HANDLE_BYTES)
 _ABOVE = b"\xff" * 32
 """Behind the start of a key, this sorts after every record that starts so."""
 
-COLLISION = Problem("ERR this name has the hash of another one: choose a new name", aborts=True)
+COLLISION = Problem.of(causes.NAME_COLLISION(), aborts=True)
 
 
 def handle_of(name: bytes) -> bytes:

@@ -17,7 +17,6 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions.content import (
-    EXCEEDS,
     GONE,
     NEEDS_PAGES,
     Changes,
@@ -29,6 +28,7 @@ from kvnode.core.functions.content import (
     enlarges,
     refused_read,
     too_large,
+    type_name,
 )
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult, Step
 from kvnode.core.functions.flows import PUSHES, QUEUE_KINDS, QueueFlow, flow_between, push_size
@@ -42,11 +42,10 @@ from kvnode.core.functions.paged.writing import PageWriter
 from kvnode.core.functions.registry import Functions, KeyedStep
 from kvnode.core.functions.replies import OverBudget, Replies
 from kvnode.core.functions.unpacked import as_stored
-from kvnode.protocol.limits import NO_PAGES_IN_CACHE, PAIR_SETTING
+from kvnode.protocol import causes
 from kvnode.protocol.redis.databases import TABLES_HEADER, split_key
 from kvnode.protocol.redis.kinds import HEAD, HEAD_KINDS, STREAM, unpack_collection
 from kvnode.protocol.redis.pages import (
-    TOO_MUCH_AT_ONCE,
     Head,
     new_id,
     pack_head,
@@ -56,20 +55,11 @@ from kvnode.protocol.redis.pages import (
 from kvnode.protocol.redis.streams import NO_ID
 from kvnode.protocol.transactions import KeyStep
 
-NOT_UPGRADED = Problem(
-    "ERR streams and large collections need release 0.5.0 on every member: finish the upgrade",
-    aborts=True,
-)
-NO_GROUPS_YET = Problem(
-    "ERR consumer groups need release 0.6.0 on every member: finish the upgrade", aborts=True
-)
-NOT_IN_CACHE = Problem(
-    f"ERR {NO_PAGES_IN_CACHE}: use another database",
-    aborts=True,
-)
+NOT_UPGRADED = Problem.of(causes.PAGES_NEED_UPGRADE(), aborts=True)
+NO_GROUPS_YET = Problem.of(causes.GROUPS_NEED_UPGRADE(), aborts=True)
+NOT_IN_CACHE = Problem.of(causes.NO_PAGES_IN_CACHE(), aborts=True)
 WRITES_TOO_MUCH = refused_read(
-    f"ERR this would write more than {config.PAGES_WRITTEN_BYTES_MAX >> 20} {TOO_MUCH_AT_ONCE}: "
-    "do it in parts. Nothing was written"
+    causes.WRITES_TOO_MANY_PAGES(megabytes=config.PAGES_WRITTEN_BYTES_MAX >> 20)
 )
 
 
@@ -236,10 +226,10 @@ class Paging:
         elif not job.may_group and _gets_first_group(paged):
             raise Refused(NO_GROUPS_YET)
         if paged.largest > self._element_bytes_max:
-            text = f"an element has {paged.largest} bytes, and may have {self._element_bytes_max} bytes"
-            raise self.too_large(
-                name, Problem(f"{EXCEEDS[paged.kind]}: {text} ({PAIR_SETTING})", aborts=True)
+            failure = causes.ELEMENT_TOO_LARGE(
+                type=type_name(paged.kind), size=paged.largest, limit=self._element_bytes_max
             )
+            raise self.too_large(name, Problem.of(failure, aborts=True))
         self._used = True
         if paged.head is None:
             self._count_created(db, name, len(paged))

@@ -29,6 +29,7 @@ from kvnode.core.functions.paged.entries import Paged, paged_in
 from kvnode.core.functions.paged.reader import DAMAGED
 from kvnode.core.functions.paged.streamparts import read_stream_part, with_part
 from kvnode.core.functions.paged.views import PagedDict, empty, extended, plain_value
+from kvnode.protocol import causes
 from kvnode.protocol.redis.kinds import (
     COLLECTIONS,
     HEAD_KINDS,
@@ -106,7 +107,7 @@ def append_part(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     if content.value is not None and content.kind != kind:
         raise Refused(WRONG_TYPE)
     if problem := kind_problem(kind, args[1]):
-        raise Refused(Problem(f"ERR {problem}"))
+        raise Refused(Problem.of(causes.MALFORMED_COLLECTION(problem=problem)))
     items, paged = unpack_collection(kind, args[1]), paged_in(content)
     if len(args) > 2:
         if kind != ZSET or (paged is None and content.value is not None):

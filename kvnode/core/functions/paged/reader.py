@@ -13,8 +13,8 @@ import msgspec
 
 from kvnode import config
 from kvnode.core.functions.content import Refused, refused_read
+from kvnode.protocol import causes
 from kvnode.protocol.redis.pages import (
-    TOO_MUCH_AT_ONCE,
     Child,
     page_key,
     unpack_branch,
@@ -26,13 +26,9 @@ FindPage = Callable[[bytes, bytes], bytes | None]
 OnWork = Callable[[int], None]
 """Is told of so many entries that were handled. Other work may be done before it returns."""
 
-DAMAGED = refused_read(
-    "ERR a page of this collection is lost or damaged: run kvctl check, and delete the key or "
-    "restore a backup"
-)
+DAMAGED = refused_read(causes.PAGE_DAMAGED())
 READS_TOO_MUCH = refused_read(
-    f"ERR this would read more than {config.PAGES_READ_BYTES_MAX >> 20} {TOO_MUCH_AT_ONCE}: "
-    "use ranges, or HSCAN, SSCAN or ZSCAN"
+    causes.READS_TOO_MANY_PAGES(megabytes=config.PAGES_READ_BYTES_MAX >> 20)
 )
 
 

@@ -20,6 +20,7 @@ from kvnode import config
 from kvnode.core.functions.content import Problem, Refused
 from kvnode.core.functions.paged.entries import HANDLE_BYTES, Paged
 from kvnode.core.functions.paged.groups import GroupView, groups_of, handle_of
+from kvnode.protocol import causes
 from kvnode.protocol.redis.kinds import pack_collection
 from kvnode.protocol.redis.pages import unpack_leaf
 from kvnode.protocol.redis.streams import STREAM_ID_BYTES, ConsumerGroup, StreamPart
@@ -30,7 +31,7 @@ _CONSUMERS, _PENDING = b"c", b"p"
 _RECORD_BYTES = 64
 """What a group, consumer or pending entry is taken to need in a part, beside its name."""
 
-OLDER_READER = Problem("ERR the stream has consumer groups: upgrade kvctl to 0.6.0 or later")
+OLDER_READER = Problem.of(causes.GROUPS_NEED_NEWER_KVCTL())
 
 
 def read_stream_part(stream: Paged, cursor: bytes, count: int) -> tuple[bytes, StreamPart]:
@@ -113,7 +114,7 @@ def with_part(stream: Paged, part: StreamPart) -> Paged:
     """A stream with its next part. Raises `Refused`."""
     tree = stream.trees[0]
     if part.entries and tree.rank(min(part.entries)) < len(tree):
-        raise Refused(Problem("ERR the parts of the stream are not in the order of their ids"))
+        raise Refused(Problem.of(causes.STREAM_PARTS_OUT_OF_ORDER()))
     added = max(stream.entries_added, part.entries_added)
     stream = replace(
         with_entries(stream, part.entries),

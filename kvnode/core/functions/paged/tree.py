@@ -25,6 +25,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.functions.content import Refused, refused_read
 from kvnode.core.functions.paged.reader import DAMAGED, PageReader, PagesMissing
+from kvnode.protocol import causes
 from kvnode.protocol.redis.pages import Child
 
 T = TypeVar("T")
@@ -33,10 +34,7 @@ Items: TypeAlias = list[Any]
 
 ENTRY_OVERHEAD = 3
 """The header of an entry in a page."""
-TOO_MANY = refused_read(
-    f"ERR this would take more than {config.ELEMENTS_AT_ONCE_MAX} elements of a collection at once: "
-    "use ranges, or HSCAN, SSCAN or ZSCAN"
-)
+TOO_MANY = refused_read(causes.TOO_MANY_ELEMENTS(limit=config.ELEMENTS_AT_ONCE_MAX))
 _count, _size, _first = attrgetter("count"), attrgetter("size"), attrgetter("first")
 
 

@@ -39,7 +39,7 @@ from kvnode.core.values.store import Unreadable, is_hole
 from kvnode.protocol import events
 from kvnode.protocol.consensus import ReadRegister, RegisterRead
 from kvnode.protocol.redis.databases import key_text
-from kvnode.protocol.replication import RECOVERING, UNREADABLE
+from kvnode.protocol.refusals import RECOVERING, UNREADABLE
 from kvnode.protocol.types import NO_BALLOT, Millis, NodeId
 
 

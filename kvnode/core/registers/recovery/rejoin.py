@@ -54,9 +54,10 @@ from kvnode.core.values.hashtree import span_of
 from kvnode.core.values.rowfile import BadFile, decode_rows
 from kvnode.core.values.store import Unreadable, is_hole
 from kvnode.protocol import events
+from kvnode.protocol.refusals import LOST_VOTES
 from kvnode.protocol.requests import Done, WaiveVotes
 from kvnode.protocol.ring import Partition, majority
-from kvnode.protocol.topology import LOST_VOTES, AskFile, Purpose, SpanFile
+from kvnode.protocol.topology import AskFile, Purpose, SpanFile
 from kvnode.protocol.types import NO_BALLOT, Address, Ballot, Millis, NodeId
 
 VOTELESS = "voteless"

@@ -26,11 +26,11 @@ from kvnode.core.state.outbox import Sends
 from kvnode.core.tasks.scheduler import Coroutine, Tasks
 from kvnode.core.transactions.copies import STALE_HEAD
 from kvnode.core.transactions.evaluator import Batch, Evaluator, MoreKeys, failure_of
-from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
+from kvnode.protocol import causes
+from kvnode.protocol.messages import Failed, Get, Got, Row, Scanned
 from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.redis.kinds import HEAD
 from kvnode.protocol.redis.pages import (
-    NO_SINGLE_VALUE,
     Head,
     describe,
     described,
@@ -52,8 +52,7 @@ from kvnode.protocol.types import (
     encode_record,
 )
 
-BUSY = Failed(0, 0, Error.OVERLOADED, "too many reads of whole collections wait here")
-HINT = "kvctl get and Client.elements read it; upgrade a kvctl that is older than 0.6.0"
+BUSY = Failed.of(causes.COLLECTION_READS_FULL())
 
 
 class WholeValues:
@@ -185,8 +184,7 @@ class WholeValues:
     ) -> Coroutine[bytes | Failed]:
         kind = kind_of(version.meta)
         name = client_key(head.key)[:128].decode("utf-8", "replace")
-        text = f"{name!r} holds a {describe(kind, head)}, {NO_SINGLE_VALUE}"
-        too_large = Failed(0, 0, Error.INVALID, text, HINT)
+        too_large = Failed.of(causes.NO_SINGLE_VALUE(key=name, description=describe(kind, head)))
         if not fits_one_value(version, config.PAIR_BYTES_CEILING):
             return too_large
         request = Transact(0, (KeyStep(head.key, b"kv:read"),), 0)

@@ -26,6 +26,7 @@ from kvnode.fronts.redis.keyed import PLAIN, request_of
 from kvnode.fronts.redis.table import ON_KEYS, Handler
 from kvnode.fronts.redis.unsupported import allowed_in_scripts_of_redis, reported_name
 from kvnode.fronts.redis.xread import READS
+from kvnode.protocol import causes
 from kvnode.protocol.notifications import Publication, Topic, total_size_problem
 from kvnode.protocol.redis.databases import MARK, stored_key
 
@@ -97,7 +98,7 @@ class ScriptKeys:
             return self._call_plain(command[0].upper(), command[1], command[2:])
         spec = look_up(command)
         if isinstance(spec, Problem):
-            if spec.text.startswith("ERR wrong number"):
+            if spec.cause == causes.WRONG_ARITY:
                 return MISCOUNTED
             self._shared.note_unsupported(reported_name(command))
             return Problem(UNKNOWN, aborts=allowed_in_scripts_of_redis(command[0]))

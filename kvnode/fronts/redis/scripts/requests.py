@@ -22,6 +22,7 @@ from kvnode.core.functions.content import OK, Refused
 from kvnode.core.functions.integers import integer
 from kvnode.fronts.common.asking import Known, Request, Run, Then, Together
 from kvnode.fronts.redis.keyed import TOO_FEW_KEYS
+from kvnode.protocol import causes
 from kvnode.protocol.redis.databases import MARK
 from kvnode.protocol.transactions import COMPILES, READS_ONLY, SCRIPT
 
@@ -32,7 +33,6 @@ WRITES = b"rw"
 LIMITED = b"|"
 """Follows the mode of a script whose channels are limited, and comes before their prefix."""
 EVALSHA = frozenset((b"evalsha", b"EVALSHA"))
-NOT_COMPILED = "ERR Error compiling script"
 
 NO_SCRIPT = Problem("NOSCRIPT No matching script. Please use EVAL.")
 NEGATIVE = Problem("ERR Number of keys can't be negative")
@@ -101,7 +101,7 @@ class ScriptCache:
 
         def check(replies: Reply) -> Request:
             reply = _only(replies).reply
-            if isinstance(reply, Problem) and reply.text.startswith(NOT_COMPILED):
+            if isinstance(reply, Problem) and reply.cause == causes.SCRIPT_NOT_COMPILED:
                 self._forget(sha)
             return Known(reply)
 

@@ -1,0 +1,96 @@
+"""Why a request fails, as a value.
+
+A `Cause` is declared once, in `causes.py`. Calling it with its fields gives a `Failure`, which becomes a
+reply (`Failed.of`), an error of a Redis command (`Problem.of`) or an exception (`KvError.of`):
+
+    failure = causes.NOT_A_MEMBER(node="n4")
+    failure.cause == causes.NOT_A_MEMBER == "not_a_member"
+
+Promises: code decides by `cause`, so a sentence can be reworded at any time. Never: renames a cause,
+because programs compare those names.
+"""
+
+from __future__ import annotations
+
+from typing import Literal, Self
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.protocol.legacy.failures import FROZEN, has_sentence
+from kvnode.protocol.wire import Error
+
+CAUSES: dict[str, Cause] = {}
+"""All declarations, by name."""
+
+
+class Failure(Struct, frozen=True, gc=False):
+    """One occurrence of a cause."""
+
+    cause: str
+    error: Error
+    sentence: str
+    hint: str = ""
+    frozen: str = ""
+    """The sentence that older releases need, if it is another one (`legacy/failures.py`)."""
+
+    def __str__(self) -> str:
+        return self.sentence
+
+    def with_error(self, error: Error) -> Failure:
+        """This failure as another kind of error, where that depends on the request."""
+        return replace(self, error=error)
+
+    def with_hint(self, hint: str) -> Failure:
+        """This failure with a next step that is more exact than the declared one."""
+        return replace(self, hint=hint)
+
+
+class Cause(str):
+    """A declared reason for a failure. It equals its name."""
+
+    __slots__ = ("error", "hint", "level", "sentence")
+
+    error: Error
+    """Its kind, from which the exit code and the class of the exception follow."""
+    sentence: str
+    """For people: a template for `str.format`, whose names are the cause's fields."""
+    hint: str
+    """The next step, as such a template. A client puts the key in place of KEY."""
+    level: Literal["info", "error"]
+    """`info` if clients repeat the request by themselves, so that it counts as no error."""
+
+    def __new__(
+        cls,
+        name: str,
+        error: Error,
+        sentence: str = "",
+        hint: str = "",
+        *,
+        level: Literal["info", "error"] = "error",
+    ) -> Self:
+        """Declare a cause. Without a sentence it has its frozen one."""
+        assert name not in CAUSES, f"the cause {name} is declared twice"
+        assert sentence or name in FROZEN, f"the cause {name} needs a sentence"
+        cause = CAUSES[name] = super().__new__(cls, name)
+        cause.error = error
+        cause.sentence = sentence or FROZEN[name].template
+        cause.hint = hint
+        cause.level = level
+        return cause
+
+    def __call__(self, **fields: object) -> Failure:
+        """A failure of this cause."""
+        sentence = self.sentence.format_map(fields)[: config.TEXT_CHARS_MAX]
+        frozen = ""
+        if self in FROZEN and FROZEN[self].template != self.sentence:
+            frozen = FROZEN[self].template.format_map(fields)[: config.TEXT_CHARS_MAX]
+        hint = self.hint.format_map(fields)
+        return Failure(
+            cause=str(self), error=self.error, sentence=sentence, hint=hint, frozen=frozen
+        )
+
+    def appears_in(self, text: object) -> bool:
+        """Whether an error's text is of this cause. For checkers of protocols that carry only text."""
+        return has_sentence(str(text), self, self.sentence)

@@ -1,0 +1,62 @@
+"""Every reason for which a member refuses another member: its code, and its sentence for people.
+
+Promises: a refusal travels as its code, and the receiver compares that. Never: changes a code.
+The subject of each sentence is the member that refuses, whose name is printed before it.
+"""
+
+from __future__ import annotations
+
+from kvnode.protocol.legacy.failures import REFUSAL_CODES
+
+SENTENCES: dict[str, str] = {}
+"""By code."""
+
+
+def _declare(name: str, sentence: str) -> str:
+    code = REFUSAL_CODES.get(name, name)
+    assert code not in SENTENCES, f"the refusal {name} is declared twice"
+    SENTENCES[code] = sentence
+    return code
+
+
+UNREADABLE = _declare("unreadable", "its copy is damaged")
+RECOVERING = _declare(
+    "recovering", "it is recovering, and may lack writes that it has acknowledged"
+)
+BUSY = _declare("busy", "it is busy")
+STRONG_KEY = _declare("strong_key", "the key has mode strong")
+STALE_EPOCH = _declare("stale_epoch", "the owners of the key have changed")
+OTHER_EPOCH = _declare("other_epoch", "it has another ring")
+LOST_VOTES = _declare(
+    "lost_votes", "it has lost keys of mode strong, and has not recovered them yet"
+)
+RESTORING = _declare(
+    "restoring",
+    "a backup is being restored; if that was interrupted, run kvctl backup restore again",
+)
+DISK_FULL = _declare("disk_full", "its disk is full")
+NOT_OWNER = _declare("not_owner", "it is not an owner in its ring")
+NOT_SHARED = _declare("not_shared", "the two nodes do not share that partition in its ring")
+OWNERS_CHANGED = _declare("owners_changed", "the owners of the partition have changed")
+RING_LOST = _declare("ring_lost", "it may have lost a later ring")
+DEADLINE_PASSED = _declare("deadline_passed", "the request arrived after its deadline")
+DEADLINE_AHEAD = _declare(
+    "deadline_ahead", "the deadline of the request is too far ahead of its clock"
+)
+MALFORMED = _declare("malformed", "a record is malformed")
+SECOND_VALUE = _declare("second_value", "it has accepted another value under this ballot")
+HINTS_FULL = _declare("hints_full", "it has no room for more hints")
+HINT_FOR_NOBODY = _declare("hint_for_nobody", "it cannot keep a hint for that node")
+HINT_DUPLICATE = _declare("hint_duplicate", "it holds a copy of that write already")
+UNKNOWN_EXCHANGE = _declare("unknown_exchange", "it does not know that exchange")
+ONLY_COPY_DAMAGED = _declare("only_copy_damaged", "the only copy of some keys is damaged or lost")
+
+
+def sentence_of(code: str) -> str:
+    """A refusal in words. What is not declared here, such as an older member's sentence, stays as it is."""
+    return SENTENCES.get(code, code)
+
+
+def state_of(code: str) -> str:
+    """A refusal as `--explain` reports it. Three of them are states, which programs compare."""
+    return code if code in (UNREADABLE, RECOVERING, BUSY) else sentence_of(code)
