@@ -4,14 +4,15 @@ import pytest
 
 from kvnode import config
 from kvnode.config import Settings
+from kvnode.core.functions.paged.tree import TOO_MANY
 from kvnode.protocol import causes
 from kvnode.sim.judge.redis import ErrorReply
 from tests.harness.sim.doors import Client, started
 
 ELEMENTS = [b"%040d" % number for number in range(300)]
 REFUSED = {
-    "LRANGE long 0 -1": "elements of a collection at once",
-    "LPOP long 250": "elements of a collection at once",
+    "LRANGE long 0 -1": TOO_MANY.text,
+    "LPOP long 250": TOO_MANY.text,
     "SRANDMEMBER set -9000000": "reply would have more",
     "HMGET hash" + " f" * 30: "reply would be too long",
     "LCS text text": "Insufficient memory",
@@ -56,7 +57,7 @@ def client(monkeypatch):
 
 
 def test_a_list_that_cannot_be_read_is_not_deleted(client):
-    assert "at once" in error_in(client.ask("MULTI", "LRANGE long 0 -1", "DEL long", "EXEC"))
+    assert TOO_MANY.text in error_in(client.ask("MULTI", "LRANGE long 0 -1", "DEL long", "EXEC"))
     assert client.ask("LLEN long") == 300
 
 

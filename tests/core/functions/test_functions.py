@@ -62,7 +62,8 @@ REPLIES = [
     ("APPEND b", Content(b"a", NOW + 1, flags=7), Outcome(2, Content(b"ab", NOW + 1, flags=7))),
     ("INCR", Content(b"1", NOW + 1), Outcome(2, Content(b"2", NOW + 1))),
     # What changes nothing has nothing to be decided.
-    ("SETRANGE 3 ", Content(b"a"), Outcome(Problem("ERR wrong number of arguments for 'setrange' command", cause="wrong_arity"))),
+    ("SETRANGE 3 ", Content(b"a"),
+     Outcome(Problem("ERR wrong number of arguments for 'setrange' command", cause="wrong_arity"))),
     ("DEL", Content(None), Outcome(0)),
     ("PERSIST", Content(b"a"), Outcome(0)),
     ("GETEX", Content(b"a", NOW + 1), Outcome(b"a")),
@@ -86,7 +87,8 @@ REPLIES = [
     ("SETRANGE 999999999 x", Content(b"a"), Outcome(TOO_LARGE)),
     ("SETBIT 8000000 1", Content(b"a"),
      Outcome(Problem("ERR bit offset is not an integer or out of range", aborts=True))),
-    ("NOSUCH", Content(b"a"), Outcome(Problem("ERR this node does not know that function", aborts=True, cause="unknown_function"))),
+    ("NOSUCH", Content(b"a"),
+     Outcome(Problem("ERR this node does not know that function", aborts=True, cause="unknown_function"))),
 ]  # fmt: skip
 
 
