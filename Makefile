@@ -279,6 +279,7 @@ fuzz: setup  ## feed random input to the parsers and to real nodes
 	$(BIN)/python -m tests.harness.shell.rot
 	HYPOTHESIS_PROFILE=fuzz $(BIN)/pytest --timeout 900 tests/fronts/test_resp.py tests/fronts/test_pubsub.py
 	HYPOTHESIS_PROFILE=fuzz $(BIN)/pytest --timeout 900 tests/kvctl/render/test_presentation.py
+	HYPOTHESIS_PROFILE=fuzz $(BIN)/pytest --timeout 900 tests/protocol/test_event_types.py
 	HISTORY_SEEDS=3000 $(BIN)/pytest tests/shell/test_history.py -k random_damage
 	RDB_SEEDS=300 $(BIN)/pytest tests/fronts/test_rdb.py
 	PAGED_SEEDS=60 $(BIN)/pytest tests/fronts/test_paged.py tests/sim/registers/test_elements.py
