@@ -32,6 +32,7 @@ from kvctl.facts.racks import (
 )
 from kvctl.facts.replicasets import ReplicaSets, replica_sets
 from kvctl.output import show, suggest
+from kvnode.protocol.legacy.moves import lacks_room
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ChangeKind, ClusterReport, Plan
 from kvnode.protocol.ring import Member, Ring
@@ -338,7 +339,7 @@ def waiting_for_space(cluster: ClusterReport) -> list[NodeId]:
         for report in reports_of(cluster)
         if report.moves
         and report.moves.waiting
-        and (report.disk_full or f"the disk of {report.id} has room for" in report.moves.waiting)
+        and (report.disk_full or lacks_room(report.id, report.moves))
     ]
 
 

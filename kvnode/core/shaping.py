@@ -269,6 +269,7 @@ class Shaping:
             throttle_bytes_per_s=pace.limit,
             dropping=self.leftovers.count,
             waiting=taking.waiting,
+            lacks_room=taking.lacks_room,
         )
 
     def check_invariants(self) -> None:

@@ -197,6 +197,8 @@ class MovesView(Struct, frozen=True, array_like=True, gc=False):
     """Partitions of which this node has a copy that it will drop."""
     waiting: Text = ""
     """What the transfers wait for; empty while they go on, or when there are none."""
+    lacks_room: bool | None = None
+    """Whether the partitions that have not begun do not fit on its disk. Null from older nodes."""
 
 
 class DoorView(Struct, frozen=True, array_like=True, gc=False):

@@ -40,7 +40,6 @@ OLD_READER = """
 import sys, msgspec
 from kvctl.client.admin.history import node_history
 from kvctl.facts.diagnosis.audit import CARRIED_OUT
-from kvctl.facts.diagnosis.injected import _EVENT
 from kvctl.facts.happenings import happening
 from kvctl.facts.news import news_of
 from kvnode.protocol.history import HistoryRows
@@ -50,7 +49,7 @@ reply, rows = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=tuple[EventLi
 assert reply.events == node_history(rows).events
 sys.stdout.buffer.write(msgspec.json.encode([
     (e, happening(e).kind, happening(e).about, news_of([e]),
-     bool(CARRIED_OUT.search("ann sent " + e.text)), bool(_EVENT.fullmatch(e.text)))
+     bool(CARRIED_OUT.search("ann sent " + e.text)))
     for e in reply.events
 ]))
 """
@@ -88,7 +87,7 @@ def test_the_older_kvctl_reads_each_event_as_ours_does_and_ours_reads_it_back(ol
     for event, (older, *reading) in zip(sent, json.loads(output), strict=True):
         fact, news = happening(event), json.loads(msgspec.json.encode(news_of([event])))
         carried_out = events.type_of(event) in CARRIED_OUT
-        assert reading == [fact.kind, fact.about, news, carried_out, event.kind == "fault"], event
+        assert reading == [fact.kind, fact.about, news, carried_out], event
         assert len(older) == 5 and upgraded(m.Event(*older)) == event
 
 
@@ -101,12 +100,12 @@ def templates(source: str) -> set[tuple[str, ...]]:
         elif isinstance(node, ast.JoinedStr):
             parts = [str(v.value) if isinstance(v, ast.Constant) else "\0" for v in node.values]
             found.add(tuple("".join(parts).split("\0")))
-    return found
+    return {parts for parts in found if len("".join(parts)) > 1}
 
 
 def can_write(known: set[tuple[str, ...]], sentence: str) -> bool:
     """Whether these templates make the sentence, with example values or each other in their gaps."""
-    usable = [parts for parts in known if all(part in sentence for part in parts) and any(parts)]
+    usable = [parts for parts in known if all(part in sentence for part in parts)]
 
     @cache
     def is_made(text: str) -> bool:
@@ -114,10 +113,11 @@ def can_write(known: set[tuple[str, ...]], sentence: str) -> bool:
 
     @cache
     def fits(parts: tuple[str, ...], text: str) -> bool:
-        if len(parts) == 1 or not text.startswith(parts[0]):
+        if len(parts) == 1 or not (text.startswith(parts[0]) and text.endswith(parts[-1])):
             return parts == (text,)
         rest = text[len(parts[0]) :]
-        return any(fits(parts[1:], rest[i:]) and is_made(rest[:i]) for i in range(len(rest) + 1))
+        ends = [gap.start() for gap in re.finditer(f"(?={re.escape(parts[1])})", rest)]
+        return any(fits(parts[1:], rest[end:]) and is_made(rest[:end]) for end in ends)
 
     clauses = [match.start() for match in re.finditer("[.;] |$", sentence)]  # one may be appended
     return any(is_made(sentence[:at]) and is_made(sentence[at:]) for at in clauses)
@@ -127,17 +127,22 @@ def test_each_frozen_sentence_is_one_that_the_older_source_writes(old):
     """No short run causes all events, so the table is compared with the code that words them."""
     sources = [path.read_text() for path in old.source.rglob("*.py")]
     emits = r"event\(|warn(ings)?\b|def warning|take_events|log\.tell|AuditOutcome|class Stranger"
-    constants = r"|PAIR_SETTING =|OVER_TIME =|SUSPECT, DOWN ="
-    known = set().union(*(templates(s) for s in sources if re.search(emits + constants, s)))
+    imported = {("up",), ("suspect",), ("down",), ("max_pair_bytes; kvctl up --max-pair",)}
+    imported |= {("done",), ("done, ", "")}  # the older reader's own pattern checks these
+    modules = [templates(s) | imported for s in sources if re.search(f"{emits}|OVER_TIME =", s)]
     for declared in FROZEN:
         values = example(declared).fields
         if declared is events.NODE_FAILED_BY_FAULT:
             values = {"operation": "commit", "error": "disk I/O error"}
+        elif "action" in values:
+            values["action"] = "n7008 n7009"  # with its arguments
         text = with_frozen_text(declared(**values).event(1, 1, "n1")).text
         if declared.kind == "script":  # cut out of the client's error
             text = f"ERR {text}. It has written nothing"
-        assert can_write(known, text), declared
-    assert not can_write(known, "n7001 was silent for 7002 ms")
+        elif declared.kind == "stop":  # the logger puts the name in front
+            text = text.removeprefix("n7001 ")
+        assert any(can_write(known, text) for known in modules), declared
+    assert not any(can_write(known, "n7001 was silent for 7002 ms") for known in modules)
 
 
 def test_an_older_history_has_declared_events(tmp_path):

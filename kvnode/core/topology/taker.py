@@ -38,6 +38,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.ports import NO_ANSWER, Fetch, Fetcher
 from kvnode.core.values.hashtree import span_of
 from kvnode.protocol import refusals
+from kvnode.protocol.legacy.moves import no_room_text
 from kvnode.protocol.messages import MovesReady
 from kvnode.protocol.ring import Partition, majority
 from kvnode.protocol.topology import AskFile, Purpose, SpanFile
@@ -414,10 +415,7 @@ class Taker:
         if self._partition_bytes * len(self._taken) > room:
             needed = self._partition_bytes * sum(not other.leaves for other in self._taken.values())
             if needed > room:
-                return (
-                    f"the partitions need about {needed / 1e6:,.0f} MB, and the disk of "
-                    f"{self._local.me} has room for {room / 1e6:,.0f} MB"
-                )
+                return no_room_text(self._local.me, needed, room)
         return ""
 
     def _on_stored(self, taken: Taken, source: NodeId, request: AskFile, file: SpanFile) -> None:
@@ -477,6 +475,12 @@ class Taker:
             t.end - max(t.leaves.values()) if t.leaves else size for t in self._taken.values()
         )
         return left * self._received // max(1, self._leaves_received)
+
+    @property
+    def lacks_room(self) -> bool:
+        """Whether the partitions that have not begun do not fit on this disk."""
+        first = next((taken for taken in self._taken.values() if not taken.leaves), None)
+        return first is not None and bool(self._lack_of_room(first))
 
     @property
     def waiting(self) -> str:

@@ -168,6 +168,7 @@ def test_a_receiver_without_room_stores_nothing_and_says_why():
     world.run_until(
         lambda: "the disk of n4 has room for" in world.node("n4").node.shaping.view().waiting
     )
+    assert world.node("n4").node.shaping.view().lacks_room
     pace = world.node("n4").node.transfers.pace
     received = pace.bytes
     world.run(config.TRANSFER_NO_ROOM_MS)
