@@ -29,6 +29,8 @@ from tests.harness.kvctl.pilot import (
 )
 from tests.harness.kvctl.samples import Listing
 
+pytestmark = pytest.mark.wording
+
 MOMENTS = {"hints": KILLED, "repair": DRAINING, "plots": DRAINING, "events": DRAINING}
 """The sample at which each screen has most to show. The others show the network partition."""
 SIZES = {"120x36": (120, 36), "80x24": (80, 24)}

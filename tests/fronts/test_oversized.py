@@ -46,7 +46,7 @@ def test_refusals_at_both_doors_reach_the_log_check_and_the_metrics(kvctl) -> No
     scraped = build_opener(ProxyHandler({})).open(f"http://127.0.0.1:{metrics}/metrics").read()
     assert b"kvnode_oversized_writes_total 6.0" in scraped
     log = kvctl.home / "clusters/local/n1/log"
-    assert eventually(lambda: log.read_text().count("was too large") == 3)
+    assert eventually(lambda: log.read_text().count("write_too_large") == 3)
     assert "secret" not in log.read_text() and log.stat().st_mode & 0o077 == 0
 
 

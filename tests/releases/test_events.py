@@ -127,8 +127,9 @@ def test_each_frozen_sentence_is_one_that_the_older_source_writes(old):
     """No short run causes all events, so the table is compared with the code that words them."""
     sources = [path.read_text() for path in old.source.rglob("*.py")]
     emits = r"event\(|warn(ings)?\b|def warning|take_events|log\.tell|AuditOutcome|class Stranger"
+    # The parts that a module is handed by another one.
     imported = {("up",), ("suspect",), ("down",), ("max_pair_bytes; kvctl up --max-pair",)}
-    imported |= {("done",), ("done, ", "")}  # the older reader's own pattern checks these
+    imported |= {("done",), ("done, ", ""), ("a bug in kvnode, ", "")}
     modules = [templates(s) | imported for s in sources if re.search(f"{emits}|OVER_TIME =", s)]
     for declared in FROZEN:
         values = example(declared).fields
