@@ -8,15 +8,18 @@ from __future__ import annotations
 import tempfile
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from itertools import count
 from pathlib import Path
 from statistics import mean, mode
 from typing import Any
+from unittest.mock import patch
 
 from bench import jobs
 from bench.counted import logged
 from bench.lockstep import LockstepCluster, VirtualClock
 from bench.page import publish, table
 from bench.series import Timeline
+from kvnode.core.transactions.forwarding import Forwarding
 from kvnode.shell.serve import tune_interpreter
 
 JOBS = 20
@@ -35,14 +38,20 @@ ROWS: dict[type[jobs.Work], tuple[str, ...]] = {
     jobs.BulkWrites: ("MSET of 50", "pipeline of 50 SETs"),
 }
 """Workload -> the requests of each of its jobs."""
+FORWARDED = (jobs.TwoMultis, jobs.ScriptedQueue, jobs.SharedMultis, jobs.LargeHash)
+TRIP_MS, SYNC_MS = 0.5, 1
+FORWARDING_METHOD = f"""\
+On five nodes, the client's node owns none of the keys, which have one hash tag.
+It forwards each request to an owner, or takes the locks itself.
+A cell has the trips, syncs and commits, and the latency if a trip takes {TRIP_MS} ms and a sync {SYNC_MS} ms."""
 
 
 @contextmanager
-def three_nodes(clock: VirtualClock) -> Iterator[tuple[LockstepCluster, Timeline]]:
+def new_cluster(clock: VirtualClock, nodes: int) -> Iterator[tuple[LockstepCluster, Timeline]]:
     """A new cluster."""
     with (
         tempfile.TemporaryDirectory() as home,
-        closing(LockstepCluster(clock, Path(home), 3)) as cluster,
+        closing(LockstepCluster(clock, Path(home), nodes)) as cluster,
     ):
         yield cluster, Timeline(clock, cluster)
 
@@ -68,6 +77,23 @@ def rows_of(work: jobs.Work, cluster: LockstepCluster, timeline: Timeline) -> It
     assert jobs.run(work.count(), counted) == JOBS + 1, "a job was lost or doubled"
 
 
+def forwarding_rows(cluster: LockstepCluster, timeline: Timeline) -> Iterator[list[str]]:
+    """Each request on keys of other nodes, with the forwarding that only saves rounds and without it."""
+    routes = next(iter(cluster.nodes.values())).local.routes
+    tags = (f"{{{number}}}" for number in count())
+    foreign = (tag for tag in tags if not routes.holds(routes.partition(tag.encode())))
+    for work in FORWARDED:
+        forwarded = list(rows_of(work(next(foreign)), cluster, timeline))
+        with patch.object(Forwarding, "_owners_for_one_round", return_value=()):
+            locked = list(rows_of(work(next(foreign)), cluster, timeline))
+        for first, second in zip(forwarded, locked, strict=True):
+            yield [first[0], _with_latency(*first[1:]), _with_latency(*second[1:])]
+
+
+def _with_latency(trips: str, syncs: str, commits: str) -> str:
+    return f"{trips}; {syncs}; {commits}; {float(trips) * TRIP_MS + int(syncs) * SYNC_MS:.1f} ms"
+
+
 def longest_turn(timeline: Timeline) -> str:
     """Remove every tenth element of a long list, and time the turns of all nodes."""
     elements = [b"job%d" % (number % 10) for number in range(10_000)]
@@ -87,11 +113,17 @@ def longest_turn(timeline: Timeline) -> str:
 def main() -> None:
     """Measure, and publish the result."""
     tune_interpreter()
-    with three_nodes(VirtualClock()) as (cluster, timeline):
+    clock = VirtualClock()
+    with new_cluster(clock, 3) as (cluster, timeline):
         works = [work(f"{number}:") for number, work in enumerate(ROWS)]
         rows = [row for work in works for row in rows_of(work, cluster, timeline)]
         large = longest_turn(timeline)
-    publish("trips", METHOD, table(("request", "trips", "syncs", "commits"), rows), large)
+    with new_cluster(clock, 5) as (cluster, timeline):
+        compared = table(
+            ("request", "forwarded", "locked"), list(forwarding_rows(cluster, timeline))
+        )
+    counted = table(("request", "trips", "syncs", "commits"), rows)
+    publish("trips", METHOD, counted, large, FORWARDING_METHOD, compared)
 
 
 if __name__ == "__main__":
