@@ -47,8 +47,14 @@ test-quick: setup  ## run the quickest tests of the main parts: about 90 s
 test: setup  ## run the tests: about five minutes
 	$(PYTEST) -n $(WORKERS) $(addprefix --ignore=,$(SIMULATED) $(LIVE))
 
+# In a copy of the source whose messages are all reworded: no code may decide by a sentence.
+REWORDED := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m tests.harness.reword --dist loadfile --no-loadscope-reorder
+
+test-reworded: setup
+	$(REWORDED) -n $(WORKERS) $(or $(ARGS),$(addprefix tests/,core protocol fronts kvctl/client kvctl/cli/test_copies.py))
+
 test-sim: setup  ## run the long stories and seeds of the simulator
-	$(PYTEST) -n 2 --timeout 900 $(SIMULATED)
+	$(REWORDED) -n 2 --timeout 900 $(SIMULATED)
 
 test-live: setup  ## break and change clusters of real nodes
 	$(PYTEST) -n $(WORKERS) $(LIVE)

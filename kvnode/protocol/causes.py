@@ -510,6 +510,29 @@ TOO_MANY_SCRIPT_RUNS = Cause(
     "the script still needed further keys or pages after {limit} runs: name its keys in KEYS, "
     "or let it do less. It has written nothing",
 )
+LUA_MISSING = Cause(
+    "lua_missing",
+    Error.INVALID,
+    "this node cannot run scripts: install the Python package lupa for it",
+)
+LUA_NOT_STARTED = Cause(
+    "lua_not_started", Error.INVALID, "this node cannot start its Lua process: {problem}"
+)
+SCRIPT_OVER_TIME = Cause(
+    "script_over_time",
+    Error.INVALID,
+    "the script was stopped after {seconds:g} s of processor time. It has written nothing",
+)
+SCRIPT_CRASHED = Cause(
+    "script_crashed",
+    Error.INVALID,
+    "the script has crashed the Lua process or used up its memory. It has written nothing",
+)
+SCRIPT_INPUT_TOO_LARGE = Cause(
+    "script_input_too_large",
+    Error.INVALID,
+    "the keys and arguments of the script need too much memory. It has written nothing",
+)
 SCRIPT_NOT_COMPILED = Cause("script_not_compiled", Error.INVALID)
 WRONG_ARITY = Cause("wrong_arity", Error.INVALID)
 UNKNOWN_FUNCTION = Cause("unknown_function", Error.INVALID, hint="upgrade all nodes")

@@ -33,7 +33,7 @@ class Failure(Struct, frozen=True, gc=False):
     sentence: str
     hint: str = ""
     frozen: str = ""
-    """The sentence that older releases need, if it is another one (`legacy/failures.py`)."""
+    """The sentence that older releases need, if they compare it (`legacy/failures.py`)."""
 
     def __str__(self) -> str:
         return self.sentence
@@ -84,7 +84,7 @@ class Cause(str):
         """A failure of this cause."""
         sentence = self.sentence.format_map(fields)[: config.TEXT_CHARS_MAX]
         frozen = ""
-        if self in FROZEN and FROZEN[self].template != self.sentence:
+        if self in FROZEN:
             frozen = FROZEN[self].template.format_map(fields)[: config.TEXT_CHARS_MAX]
         hint = self.hint.format_map(fields)
         return Failure(

@@ -599,7 +599,7 @@ class Failed(Wire, frozen=True, tag=23):
     cause: Text = ""
     """A name of `causes.py`. Empty if an older node has sent a sentence that nobody decides by."""
     plain: Text = ""
-    """The sentence for people, where `message` is a frozen one that differs from it."""
+    """The sentence for people, where `message` is a frozen one."""
 
     def __post_init__(self) -> None:
         if not self.cause:

@@ -11,7 +11,6 @@ import pytest
 
 from kvnode import config
 from kvnode.core.functions import GONE, Content, Problem
-from kvnode.core.functions.content import refused_read
 from kvnode.core.functions.evaluation import ScriptJob
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.shell.lua import process
@@ -60,7 +59,7 @@ def test_a_script_that_ends_the_process_fails_alone(lua, harm, error) -> None:
     before, batch, after = results(lua, job(1, INCR), job(2, INCR, harmful, INCR), job(3, INCR))
 
     assert before == after == ([(1,)], {b"k": Content(b"1")})
-    assert batch == ([(1,), refused_read(error), (2,)], {b"k": Content(b"2")})
+    assert batch == ([(1,), error, (2,)], {b"k": Content(b"2")})
     assert len(lua.warnings) == 1
 
 
@@ -85,7 +84,7 @@ def test_many_references_to_one_string_do_not_take_the_machines_memory(lua, use)
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux limits the memory of a process")
 def test_a_job_that_is_too_large_for_the_process_fails_alone(lua) -> None:
     large, after = results(lua, job(1, INCR, argument=bytes(90 * 2**20)), job(2, INCR))
-    assert large == ([refused_read(process.TOO_BIG)], {}) and after[0] == [(1,)]
+    assert large == ([process.TOO_BIG], {}) and after[0] == [(1,)]
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="it looks into /proc")
@@ -108,7 +107,7 @@ def test_the_process_can_open_nothing_and_comes_back_after_a_kill(lua, monkeypat
 
 def test_without_lupa_the_error_says_what_to_install(lua, monkeypatch) -> None:
     monkeypatch.setattr(process, "find_spec", lambda _: None)
-    assert results(lua, job(1, INCR)) == [([Problem(NO_LUPA)], {})]
+    assert results(lua, job(1, INCR)) == [([NO_LUPA], {})]
 
 
 def test_a_process_that_cannot_start_is_an_error_and_no_loop(lua, monkeypatch) -> None:

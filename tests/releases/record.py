@@ -305,6 +305,7 @@ def record(folder: Path, source: Path) -> None:
     from tests.releases import surface
 
     facts = {*surface.python(), *surface.commands(), *surface.settings(), *surface.metrics()}
+    facts |= set(surface.causes())
     facts.update(tables(source), surface.exit_codes(source))
     recorded = (folder / "manifest.json").exists()
     with cluster(3):

@@ -175,6 +175,13 @@ def settings() -> Iterator[str]:
     yield from (f"keys.toml {name}" for name in (*ids, *getattr(optional("compat"), "KEY_IDS", ())))
 
 
+def causes() -> Iterator[str]:
+    """The names of the causes of failures. Releases before 0.7.0 have none."""
+    if (PACKAGE.parent / "kvnode/protocol/causes.py").exists():
+        import_module("kvnode.protocol.causes")
+        yield from (f"cause {name}" for name in import_module("kvnode.protocol.failures").CAUSES)
+
+
 def metrics() -> Iterator[str]:
     """The metrics of a node, and their labels. The first releases have none."""
     if (PACKAGE.parent / "kvnode/shell/monitoring/metrics.py").exists():

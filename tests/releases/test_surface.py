@@ -41,9 +41,9 @@ def test_every_setting_is_still_there() -> None:
     assert_kept(surface.settings(), "setting", "variable", "keys.toml")
 
 
-def test_every_metric_and_label_is_still_there() -> None:
-    """An alert on one that is gone would never fire."""
-    assert_kept(surface.metrics(), "metric")
+def test_every_metric_label_and_cause_is_still_there() -> None:
+    """An alert or a program that names one which is gone would never react."""
+    assert_kept([*surface.metrics(), *surface.causes()], "metric", "cause")
 
 
 def test_the_examples_of_the_manual_keep_their_exit_codes() -> None:

@@ -43,7 +43,7 @@ class ScriptJob(Struct, array_like=True, gc=False):
     contents: dict[bytes, Content]
     wall: int
     pair_bytes_max: int
-    failed: dict[int, str] = {}
+    failed: dict[int, Problem] = {}
     """Number of a step, counted through all transactions -> the error that stands in for it."""
     until: float = 0.0
     """No step begins after this time of the machine's monotonic clock. The shell sets it."""

@@ -263,9 +263,8 @@ class Evaluator:
         publisher = self._publisher
         counts = {each.topic: publisher.receivers(each) for _, each in result.messages}
         if refusal := publisher.refusal():
-            job.failed = job.failed | {
-                step: f"TRYAGAIN {refusal.sentence}" for step, _ in result.messages
-            }
+            problem = Problem(f"TRYAGAIN {refusal}", aborts=True, unread=True, cause=refusal.cause)
+            job.failed = job.failed | {step: problem for step, _ in result.messages}
             return False
         if any(counts.values()) and not job.receivers:
             job.receivers = tuple(counts.items())

@@ -31,7 +31,7 @@ from kvnode.fronts.dynamodb.queries import Queries
 from kvnode.fronts.dynamodb.reads import ItemReader
 from kvnode.fronts.dynamodb.restore import TableRestore
 from kvnode.fronts.dynamodb.sizes import TableSizes
-from kvnode.fronts.dynamodb.writes import ONGOING, ItemWriter
+from kvnode.fronts.dynamodb.writes import ItemWriter
 from kvnode.protocol.backup.restores import PublishTable, RestoreTable
 from kvnode.protocol.dynamodb import errors
 from kvnode.protocol.dynamodb.errors import ApiError
@@ -175,7 +175,9 @@ class TableService:
         reply: Any
         if isinstance(result, ApiError):
             # Only a fault shows conflicts. Others may be with a transaction of ours, as for an index.
-            if result.name == errors.CONFLICTING and result.message != ONGOING:
+            if result.name == errors.CONFLICTING and not isinstance(
+                result, errors.TransactionOngoing
+            ):
                 result = ApiError(errors.THROTTLED, result.message)
             local.counters[errors.COUNTED + result.name] += 1
             reply = TableReply(rid, result.status, result.body)

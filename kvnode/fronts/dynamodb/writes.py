@@ -28,7 +28,6 @@ from kvnode.fronts.dynamodb.catalog import Catalog, Invocation, no_table
 from kvnode.fronts.dynamodb.failures import error_of
 from kvnode.fronts.dynamodb.items import change as c
 from kvnode.fronts.dynamodb.items.change import ItemWrite, WriteResult, WriteStatus
-from kvnode.fronts.dynamodb.items.documents import WRONG_TYPE
 from kvnode.fronts.dynamodb.items.expressions import Placeholders, Term
 from kvnode.fronts.dynamodb.items.receipts import FIRST, Receipt, receipts_in
 from kvnode.fronts.dynamodb.sizes import TableSizes
@@ -41,6 +40,8 @@ from kvnode.protocol.dynamodb.errors import (
     PARAMETER_MISMATCH,
     TRANSIENT,
     ApiError,
+    KeyMismatch,
+    TransactionOngoing,
     bad_value,
     invalid,
 )
@@ -53,6 +54,7 @@ from kvnode.protocol.dynamodb.stored import (
     unpack_item,
 )
 from kvnode.protocol.dynamodb.values import check_name, normalize_all, text_bytes, type_of
+from kvnode.protocol.legacy.failures import is_wrong_operand
 from kvnode.protocol.messages import Failed
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import Millis
@@ -146,11 +148,11 @@ class ItemWriter:
             and planned[1].key in self._in_transactions
             and not call.is_repeated
         ):
-            raise ApiError(CONFLICTING, ONGOING)
+            raise TransactionOngoing(CONFLICTING, ONGOING)
         try:
             result = yield from self._single(call, planned)
         except ApiError as error:
-            if error.message == WRONG_TYPE and legacy.is_used(request):
+            if is_wrong_operand(error.message) and legacy.is_used(request):
                 raise bad_value("Type mismatch for attribute to update") from None
             raise
         if result.status is WriteStatus.CONDITION_FAILED:
@@ -210,7 +212,7 @@ class ItemWriter:
         if self.shows_conflicts:
             items.update([token[0], *(write.key for _, write in plans)])
             if (yield from self._meets_another(call, token[0], items)):
-                raise as_cancellation(ApiError(CONFLICTING, ONGOING), len(plans))
+                raise as_cancellation(TransactionOngoing(CONFLICTING, ONGOING), len(plans))
         self._in_transactions += items
         try:
             yield from check_total(self._core, [w.key for _, w in plans], call.deadline)
@@ -275,7 +277,7 @@ class ItemWriter:
                 _key_of_item(table, given) if kind == c.PUT else keys.item_key(table.schema, given)
             )
         except ApiError as error:
-            if error.message == keys.MISMATCH or not _has_key_types(table, given):
+            if isinstance(error, KeyMismatch) or not _has_key_types(table, given):
                 raise SchemaMismatch(error.name, error.message) from None
             raise
         for action in actions:

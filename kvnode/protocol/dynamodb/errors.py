@@ -56,6 +56,14 @@ def name_in(body: bytes) -> str:
     return body[:128].partition(b"#")[2].partition(b'"')[0].decode()
 
 
+class KeyMismatch(ApiError):
+    """A key does not match its table's schema."""
+
+
+class TransactionOngoing(ApiError):
+    """An item is part of another client's transaction."""
+
+
 def invalid(message: str) -> ApiError:
     """A ValidationException."""
     return ApiError(VALIDATION, message)

@@ -15,7 +15,7 @@ from decimal import Decimal
 from hashlib import blake2s
 
 from kvnode import config
-from kvnode.protocol.dynamodb.errors import bad_value, invalid
+from kvnode.protocol.dynamodb.errors import VALIDATION, KeyMismatch, bad_value, invalid
 from kvnode.protocol.dynamodb.stored import KeySchema, SecondaryIndex, TableSchema
 from kvnode.protocol.dynamodb.values import EXPONENT_MIN, Attributes, normalize, number_text
 from kvnode.protocol.redis.databases import TABLES_HEADER
@@ -108,7 +108,7 @@ def item_key(schema: TableSchema, given: Attributes) -> bytes:
     for value in given.values():
         normalize(value)
     if len(given) != len(schema.key) or not has_key(schema.key, given):
-        raise invalid(MISMATCH)
+        raise KeyMismatch(VALIDATION, MISMATCH)
     return prefix_of(schema) + encode_key(schema.key, given)
 
 

@@ -138,6 +138,9 @@ REFUSAL_CODES = {
 }
 """The refusals between members that travel as these words, and not as their names."""
 
+WRONG_OPERAND = "An operand in the update expression has an incorrect data type"
+"""A sentence of DynamoDB's. The owner of an item sends such errors as text alone."""
+
 _WHOLE = {row.template: name for name, row in FROZEN.items() if not row.pattern}
 _PATTERNS = [(row.pattern, name) for name, row in FROZEN.items() if row.pattern]
 
@@ -156,3 +159,8 @@ def has_sentence(text: str, name: str, template: str) -> bool:
         ".*".join(map(re.escape, re.split("{.*?}", each))).removeprefix(".*") for each in templates
     )
     return any(re.search(pattern, text) for pattern in patterns)
+
+
+def is_wrong_operand(sentence: str) -> bool:
+    """Whether an item's owner has answered with `WRONG_OPERAND`."""
+    return sentence == WRONG_OPERAND

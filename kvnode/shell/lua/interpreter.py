@@ -240,7 +240,7 @@ class Interpreter:
                 if not begins(job, number):
                     return paging.abort(Refused(BUSY)), {}
                 if number in job.failed:
-                    return paging.abort(Refused(refused_read(job.failed[number]))), {}
+                    return paging.abort(Refused(job.failed[number])), {}
                 if changed:
                     held = held | changed
                 if step[1] == SCRIPT:

@@ -26,7 +26,7 @@ from kvnode.core.functions import Problem
 from kvnode.core.functions.content import refused_read
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
 from kvnode.core.functions.packing import pack_reply
-from kvnode.protocol import events
+from kvnode.protocol import causes, events
 from kvnode.protocol.eventtype import Occurrence
 
 PROGRESS = Struct("?QQ")
@@ -37,14 +37,10 @@ IN, OUT = 1, 2
 INHERITED = ("PYTHONHOME", "LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH")
 """What Python may need to start. Nothing else of the node's environment is passed on."""
 
-NO_LUPA = "ERR this node cannot run scripts: install the Python package lupa for it"
-NOT_STARTED = "ERR this node cannot start its Lua process"
-OVER_TIME = (
-    f"ERR the script was stopped after {config.SCRIPT_CPU_S:g} s of processor time. "
-    "It has written nothing"
-)
-CRASHED = "ERR the script has crashed the Lua process or used up its memory. It has written nothing"
-TOO_BIG = "ERR the keys and arguments of the script need too much memory. It has written nothing"
+NO_LUPA = Problem.of(causes.LUA_MISSING())
+OVER_TIME = refused_read(causes.SCRIPT_OVER_TIME(seconds=config.SCRIPT_CPU_S))
+CRASHED = refused_read(causes.SCRIPT_CRASHED())
+TOO_BIG = refused_read(causes.SCRIPT_INPUT_TOO_LARGE())
 OUT_OF_MEMORY = 12
 """The exit status of a process that has reached `SCRIPT_PROCESS_BYTES`."""
 
@@ -72,7 +68,7 @@ def take_frames(unread: bytearray) -> list[bytearray]:
 def _with_stopped_scripts(job: ScriptJob, work_us: tuple[int, ...]) -> tuple[int, ...]:
     """Add the time of scripts that were stopped. The process that measured it has ended."""
     places = [place for place, steps in enumerate(job.transactions) for _ in steps]
-    stopped = [places[step] for step, problem in job.failed.items() if problem == OVER_TIME]
+    stopped = [places[step] for step, problem in job.failed.items() if problem is OVER_TIME]
     limit_us = int(config.SCRIPT_CPU_S * 1e6)
     return tuple(own + stopped.count(place) * limit_us for place, own in enumerate(work_us))
 
@@ -149,11 +145,12 @@ class LuaProcess:
 
     def _start(self) -> None:
         try:
-            problem = NO_LUPA if find_spec("lupa") is None else ""
+            problem = NO_LUPA if find_spec("lupa") is None else None
             self._child = None if problem else LuaChild()
         except OSError as error:
-            problem = f"{NOT_STARTED}: {error.strerror}"
+            problem = Problem.of(causes.LUA_NOT_STARTED(problem=error.strerror))
         if self._child is None:
+            assert problem is not None
             self._refuse(problem, list(self._open))
         else:
             self._child.unsent += b"".join(map(framed, self._open.values()))
@@ -205,15 +202,15 @@ class LuaProcess:
         elif self._open:
             self._idle_deaths += 1
             if self._idle_deaths > 1:
-                problem = f"{NOT_STARTED}: python -m kvnode.shell.lua.child ends with {status}"
+                ended = f"python -m kvnode.shell.lua.child ends with {status}"
+                problem = Problem.of(causes.LUA_NOT_STARTED(problem=ended))
                 self._refuse(problem, list(self._open))
 
-    def _refuse(self, text: str, rids: list[int]) -> None:
+    def _refuse(self, problem: Problem, rids: list[int]) -> None:
         """Answer open jobs with an error."""
-        problem = refused_read(text) if text == TOO_BIG else Problem(text)
         for rid in rids:
             replies = [pack_reply(problem)] * len(self._open.pop(rid).transactions)
-            self._refused.append(ScriptResult(rid, replies, {}, exceeded=text == TOO_BIG))
+            self._refused.append(ScriptResult(rid, replies, {}, exceeded=problem is TOO_BIG))
 
     def close(self) -> None:
         """End the process, if there is one."""

@@ -24,9 +24,9 @@ from kvnode.protocol.dynamodb.values import (
     number_text,
     type_of,
 )
+from kvnode.protocol.legacy.failures import WRONG_OPERAND
 
 ORDERINGS = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
-WRONG_TYPE = "An operand in the update expression has an incorrect data type"
 TOO_LARGE = "Item size to update has exceeded the maximum allowed size"
 
 
@@ -143,7 +143,7 @@ def _result(action: Term, item: Attributes, values: Attributes) -> AttributeValu
     if action.op == "SET" or old is None:
         return None if action.op == "DELETE" else given
     if (kind := type_of(given)) not in old:
-        raise invalid(WRONG_TYPE)
+        raise invalid(WRONG_OPERAND)
     if kind == "N":
         return _arithmetic("+", old, given)
     combine = set.union if action.op == "ADD" else set.difference
@@ -163,7 +163,7 @@ def _computed(term: Term, item: Attributes, values: Attributes) -> AttributeValu
     left, right = (_computed(operand, item, values) for operand in term.operands)
     kind = "L" if term.op == "list_append" else "N"
     if kind not in left or kind not in right:
-        raise invalid(WRONG_TYPE)
+        raise invalid(WRONG_OPERAND)
     if kind == "N":
         return _arithmetic(term.op, left, right)
     joined = {"L": left["L"] + right["L"]}
