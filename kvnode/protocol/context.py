@@ -60,7 +60,7 @@ def decode_context(key: bytes, token: bytes) -> Past:
     if not token.startswith(PREFIX):
         raise BadContext("this is not a context: it does not start with 'c1.'")
     if len(token) > config.CONTEXT_BYTES_MAX:
-        raise BadContext("this context is too long to be one of ours")
+        raise BadContext("this context is too long to be valid")
     body = token[len(PREFIX) :]
     try:
         check, past = _token.decode(

@@ -164,14 +164,14 @@ def problem_of(fault: Fault, members: Collection[str]) -> str:
     if strangers:
         return f"{', '.join(strangers)}: no such node in this cluster"
     if not fault.nodes:
-        return "a fault is in one node at least"
+        return "a fault needs at least one node"
     both = set(fault.nodes) & set(fault.peers)
     if both:
         return f"{', '.join(sorted(both))} cannot be on both sides"
     if fault.kind == PARTITION and not fault.peers:
         return "a partition has two sides"
     if fault.peers and fault.kind not in LINKS:
-        return f"{fault.kind} is about one node, not about what it says to another"
+        return f"{fault.kind} applies to one node, not to a link between two"
     return _amount_problem(fault)
 
 
@@ -182,14 +182,14 @@ def _amount_problem(fault: Fault) -> str:
         return f"{fault.kind} takes a share above 0 and up to 1 (or 100%), not {amount:g}"
     if fault.kind == DELAY and not 0 < amount <= config.FAULT_DELAY_MS_MAX:
         most = config.FAULT_DELAY_MS_MAX / 1000
-        return f"a delay is above 0 and up to {most:g}s, not {amount / 1000:g}s"
+        return f"a delay must be above 0 and at most {most:g}s, not {amount / 1000:g}s"
     if fault.kind == SLOW_DISK and not 0 < amount <= config.FAULT_DISK_MS_MAX:
         return (
             f"a slow disk takes up to {config.FAULT_DISK_MS_MAX / 1000:g}s a commit, not "
             f"{amount / 1000:g}s: a longer one counts as failed"
         )
     if fault.kind == LAG and not 0 < amount <= config.FAULT_FOR_MS_MAX:
-        return f"a lag is above 0 and up to {config.FAULT_FOR_MS_MAX // 3_600_000}h"
+        return f"a lag must be above 0 and at most {config.FAULT_FOR_MS_MAX // 3_600_000}h"
     if fault.kind == THROTTLE and not 1 <= amount <= config.FAULT_ITEMS_PER_S_MAX:
         return f"a throttle admits 1 to {config.FAULT_ITEMS_PER_S_MAX:,} items a second"
     if fault.kind == SKEW and not 0 < abs(amount) <= config.FAULT_SKEW_MS_MAX:
@@ -197,7 +197,7 @@ def _amount_problem(fault: Fault) -> str:
             f"a clock is off by up to {config.FAULT_SKEW_MS_MAX // 86_400_000} days, and not by 0"
         )
     if not 0 <= jitter <= (amount if fault.kind == DELAY else config.FAULT_DELAY_MS_MAX):
-        return "the jitter is at most the delay"
+        return "the jitter must not exceed the delay"
     if jitter and fault.kind != DELAY:
         return f"{fault.kind} has no jitter"
     return ""

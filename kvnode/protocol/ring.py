@@ -118,7 +118,7 @@ class Ring(Struct, frozen=True, array_like=True):
     @property
     def label(self) -> str:
         """The cluster, as people can tell it from another one of its name."""
-        known = f"id {self.cluster_id:016x}" if self.cluster_id else "not founded yet"
+        known = f"id {self.cluster_id:016x}" if self.cluster_id else "not bootstrapped yet"
         return f"{self.cluster} ({known})"
 
     @property

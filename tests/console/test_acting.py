@@ -393,8 +393,8 @@ async def test_a_wrong_value_is_told_beside_its_field_and_nothing_is_lost() -> N
 
 @awaited
 async def test_an_error_that_quotes_no_value_stands_beside_the_amount() -> None:
-    """`a delay is above 0 and up to 60s` is about the time, and not about how long the fault lasts."""
-    problem = "a delay is above 0 and up to 60s"
+    """`a delay must be above 0 and at most 60s` is about the time, and not about how long the fault lasts."""
+    problem = "a delay must be above 0 and at most 60s"
     runner = Noted(Preview(problem=problem, wrong_value=True))
     async with opened(CALM, runner=runner) as (app, pilot):
         await pilot.press("6", "n", *["right"] * 6)

@@ -31,7 +31,7 @@ def test_a_cluster_begins_to_age_with_deleted_expired_and_living_keys(aging: Agi
         until(lambda: live(client) == set(aging.living), "what expires has expired")
         told = client.admin.explain(next(iter(aging.deleted)))
         assert [state.state for state in told.replicas] == ["present"] * 3
-        assert all("younger than the grace" in state.grave for state in told.replicas)
+        assert all("grace period has not passed" in state.grave for state in told.replicas)
 
 
 @pytest.mark.timeout(300)

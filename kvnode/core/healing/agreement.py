@@ -64,7 +64,7 @@ class Agreement:
         """What the next agreement waits for, as a sentence."""
         cycle = self._cycles.get(partition)
         if cycle is not None and cycle.stage == QUIET:
-            return "its owners agree since a moment ago, and an older copy may still be on its way"
+            return "its owners have only just agreed, and an older copy may still be on its way"
         left = cycle.left if cycle is not None else self._local.routes.peers[partition] or ()
         return f"no exchange of its partition with {', '.join(sorted(left))} has ended since"
 

@@ -111,7 +111,7 @@ class Reaper:
             return ""
         left = died + local.settings.grace_ms - local.wall
         if left > 0:
-            return f"it is younger than the grace: {left // 1000} s are left"
+            return f"the grace period has not passed: {left // 1000} s are left"
         partition = local.routes.partition(key)
         if unsettled := self._unsettled(partition):
             return unsettled
@@ -121,12 +121,14 @@ class Reaper:
             return self._agreement.waits_for(partition)
         if self._hints_since() <= after:
             return (
-                "a member keeps a hint that may be older, did so lately, or has not been heard of"
+                "a member keeps a hint that may be older, did so lately, or has not been heard from"
             )
         sample = self._samples.get(partition)
         if sample is None or sample.ripe <= after:
             wait = f"{self._ripening_ms // 1000} s"
-            return f"all its owners must have held it for {wait}, so that no older copy is about"
+            return (
+                f"all its owners must have held it for {wait}, so that no older copy is in flight"
+            )
         return ""
 
     @property

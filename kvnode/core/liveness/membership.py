@@ -179,7 +179,7 @@ class Membership:
             return "a member is leaving, and hands its hints to others"
         # What a member has kept since its last word may come from one that has left.
         if any(self.epoch_of(member) != routes.epoch for member in routes.others):
-            return "a member has not been heard of since the ring changed"
+            return "a member has not been heard from since the ring changed"
         return ""
 
     def oldest_hint_of(self, node: NodeId) -> int:

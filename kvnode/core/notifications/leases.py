@@ -275,7 +275,7 @@ class Leases:
         if lease.stopped and notices.fresh_boot == lease.stopped + 1:
             self._receiver.recheck()
         elif lease.lost or lease.stopped:
-            self._receiver.on_gap(f"{member} is in reach again")
+            self._receiver.on_gap(f"{member} is reachable again")
         elif lease.newcomer and not notices.complete:
             self._receiver.on_gap(f"{member} has joined, and may have published already")
         lease.lost = lease.newcomer = False

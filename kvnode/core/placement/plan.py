@@ -34,7 +34,7 @@ from kvnode.protocol.shares import exact_shares, full_racks
 from kvnode.protocol.types import NodeId
 
 ID_BYTES = 6
-FORCED_ALONE = "a forced removal is committed alone: it begins a new branch"
+FORCED_ALONE = "a forced removal is committed alone, without other staged changes"
 Placer = Callable[[Sequence[Member], Sequence[Sequence[NodeId]], int, int], Owners]
 
 
@@ -158,7 +158,7 @@ def _problem_with(ring: Ring, change: Change) -> str:
         if change.member is None:
             return "nothing is known of the node that is to join"
         if ring.was_removed(change.member):
-            return f"{change.member.id} was removed, and its disk never returns: start it empty"
+            return f"{change.member.id} was removed, and its disk cannot join again: start it empty"
         problem = newcomer_problem(ring, change.member.id, change.member.address)
         if problem:
             return problem.sentence
@@ -166,7 +166,7 @@ def _problem_with(ring: Ring, change: Change) -> str:
         assert change.member is not None
         return "" if change.member.id == change.node else "it joins under two names"
     if ring.member(change.node) is None:
-        return f"{change.node} is no member"
+        return f"{change.node} is not a member"
     if change.node in ring.leaving and change.kind != ChangeKind.FORCE_REMOVE:
         return f"{change.node} is leaving already"
     return ""

@@ -166,10 +166,12 @@ class RegisterReaper:
             return ""
         left = died + local.caches.grace_ms(key) - local.wall
         if left > 0:
-            return f"it is younger than the grace: {left // 1000} s are left"
+            return f"the grace period has not passed: {left // 1000} s are left"
         if self._may_be_hinted(key, died):
             return "a member may keep a hint that is older"
-        return f"every owner must hold just this, once it has rested for {config.BALLOTS_DEAD_MS // 1000} s"
+        return (
+            f"every owner must have held the same tombstone for {config.BALLOTS_DEAD_MS // 1000} s"
+        )
 
     # ---- what is due -----------------------------------------------------------------------
 

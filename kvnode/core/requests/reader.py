@@ -232,7 +232,7 @@ class Reader:
             return self._question(rid, quorum, quorum.ask_first(missing))
         self._ask_more(rid, quorum, missing)
         self._call_last(rid, quorum)
-        return self.ledger.settle(rid, quorum, self._local.me, "no other replica is in reach")
+        return self.ledger.settle(rid, quorum, self._local.me, "no other replica can be reached")
 
     def _ask_more(self, rid: int, quorum: GetQuorum, count: int) -> None:
         """Ask so many more: owners, then fallbacks."""

@@ -119,7 +119,7 @@ class WriteBack:
             quorum.done = True
             self._reads.answer(read, held)
             self.ledger.close_if_finished(rid, quorum)
-        self.ledger.settle(rid, quorum, local.me, "no other replica is in reach")
+        self.ledger.settle(rid, quorum, local.me, "no other replica can be reached")
         return True
 
     @ring_hook(RingStage.READS)

@@ -243,7 +243,7 @@ class Taker:
         local, routes = self._local, self._local.routes
         old, lost = routes.owners[taken.partition], routes.pending[taken.partition].lost
         if taken.partition in local.standing.maybe_flipped:
-            taken.waiting = "this disk may have lost a later ring, and an owner is not heard"
+            taken.waiting = "this disk may have lost a later ring, and an owner has not answered"
             return []
         # A source that cannot be done without is asked on, or nobody would notice that it is back.
         sources = self._enough(old, lost, self._gone) or self._enough(old, lost, self._down)

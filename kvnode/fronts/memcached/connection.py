@@ -56,7 +56,7 @@ UNKNOWN = Problem("ERROR")
 DELETE_USAGE = Problem(
     "CLIENT_ERROR bad command line format.  Usage: delete <key> [noreply]",
 )
-NO_DELAY = Problem("CLIENT_ERROR flush_all works at once or not at all here")
+NO_DELAY = Problem("CLIENT_ERROR flush_all with a delay is not supported")
 NO_SLABS = Problem("CLIENT_ERROR there are no slabs here")
 NO_LIMIT = Problem("CLIENT_ERROR the budget of a cache is set by kvctl cache set")
 

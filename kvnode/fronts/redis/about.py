@@ -32,17 +32,19 @@ from kvnode.protocol.ring import Ring, majority
 NO_FLUSH = Problem(
     "ERR this would delete the data of every client, and is off. "
     "The setting allow_flush, or kvctl up --allow-flush, allows it; kvctl delete --prefix deletes "
-    "keys that begin alike."
+    "the keys with a prefix."
 )
 NO_DEBUG = Problem(
-    "ERR of DEBUG there is only SLEEP, on nodes that allow faults. kvctl fault breaks nodes on purpose."
+    "ERR DEBUG supports only SLEEP, on nodes that allow faults. kvctl fault breaks nodes on purpose."
 )
 NO_TIMEOUT = Problem("ERR timeout is not an integer or out of range")
 NO_ID = Problem("ERR client-id should be greater than 0")
 NO_CLIENT = Problem("ERR No such client")
 SLEEP_S_MAX = 60.0
 """The longest DEBUG SLEEP."""
-ELSEWHERE = Problem("ERR this node cannot do that here. kvctl help shows what can be done.")
+ELSEWHERE = Problem(
+    "ERR this port does not support that. kvctl help lists the commands for operators."
+)
 
 
 class About:

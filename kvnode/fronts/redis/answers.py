@@ -139,7 +139,9 @@ def tracking(args: Args) -> Request:
     """CLIENT TRACKING OFF."""
     if args[0].upper() != b"ON":
         return Known(OK if args[0].upper() == b"OFF" and not args[1:] else SYNTAX)
-    return Known(Problem("ERR this server does not track what clients have read"))
+    return Known(
+        Problem("ERR client-side caching is not supported: this server does not track reads")
+    )
 
 
 def settings(args: Args, budget: int | None) -> Request:

@@ -596,7 +596,7 @@ class RedisConnection(Connection):
         if not args:
             return Known(next(word for word in ORDERS if ORDERS[word] == self._pipeline.ordered))
         if len(args) > 1 or args[0].lower() not in ORDERS:
-            raise Refused(Problem("ERR an order is one of connection, keys"))
+            raise Refused(Problem("ERR the order must be connection or keys"))
         self._pipeline.ordered = ORDERS[args[0].lower()]
         return Known(OK)
 

@@ -66,7 +66,7 @@ class GuardedRedis(RedisConnection, Guarded):
             if data:
                 super().receive(data)
         elif data and not self._closing:
-            self.login.refuse("anonymous", "sent too much without an identity")
+            self.login.refuse("anonymous", "sent too much before it authenticated")
             self._pipeline.add(Known(NO_AUTH), self._packer())
             self._closing = True
 

@@ -17,11 +17,11 @@ def mode_in(args: Sequence[bytes]) -> tuple[int, Quorums]:
     """Read `mode [R count] [W count]`. Raises `Refused`."""
     name, *options = [word.decode("latin-1").lower() for word in args]
     if name not in MODES:
-        raise Refused(Problem(f"ERR a mode is one of {', '.join(MODES)}, not '{name}'"))
+        raise Refused(Problem(f"ERR the mode must be one of {', '.join(MODES)}, not '{name}'"))
     if options[:1] not in (["r"], ["w"]):
         return MODES[name], Quorums()  # other words are ignored
     if len(options) % 2 or not {"r", "w"}.issuperset(options[::2]):
-        raise Refused(Problem("ERR after the mode come R count and W count"))
+        raise Refused(Problem("ERR only R count and W count may follow the mode"))
     quorums = Quorums(**dict(zip(options[::2], map(_count_in, options[1::2]), strict=True)))
     if MODES[name] == STRONG:
         raise Refused(Problem("ERR mode strong always asks a majority: leave R and W out"))
@@ -34,5 +34,5 @@ def _count_in(word: str) -> int:
     if word in COUNT_WORDS:
         return COUNT_WORDS[word]
     if not (word.isdecimal() and len(word) < 4 and int(word)):
-        raise Refused(Problem(f"ERR a count is a number from 1 on, or {', '.join(COUNT_WORDS)}"))
+        raise Refused(Problem(f"ERR the count must be at least 1, or {', '.join(COUNT_WORDS)}"))
     return int(word)

@@ -109,5 +109,5 @@ def test_a_commit_is_refused_unless_it_is_of_what_was_seen(
     with pytest.raises(Conflict, match="stale"):
         check_meant(later, None, FIVE)
     hopeless = plan_of(FIVE, [Change(ChangeKind.LEAVE, N6)])
-    with pytest.raises(Conflict, match="n6 is no member"):
+    with pytest.raises(Conflict, match="n6 is not a member"):
         check_meant(hopeless, hopeless.id, FIVE)

@@ -62,7 +62,7 @@ def test_a_tombstone_is_reaped_once_it_is_old_and_known_to_all() -> None:
     world = five()
     deleted(world)
     world.run(GRACE_MS - 5_000)
-    assert "younger than the grace" in grave(world)
+    assert "grace period has not passed" in grave(world)
     assert not reaped(world)
     until_reaped(world)
     assert sum(node.local.counters["reaped"] for node in world.nodes.values()) == 3
@@ -101,7 +101,7 @@ def test_where_no_write_lives_long_the_grace_may_be_short() -> None:
     world.run(1_000)
     deleted(world)
     world.run(4_000)
-    assert "younger than the grace" in grave(world)
+    assert "grace period has not passed" in grave(world)
     until_reaped(world)
     assert world.converged
 
@@ -177,7 +177,7 @@ def test_an_expired_value_is_reaped_like_a_tombstone_its_age_counted_from_its_ex
     world.run(4_000)
     assert world.wait(world.get("k", via=first)).values == []
     assert not reaped(world)
-    assert "younger than the grace" in grave(world)
+    assert "grace period has not passed" in grave(world)
     until_reaped(world)
 
 

@@ -102,7 +102,7 @@ def test_a_file_is_a_case() -> None:
         (
             'kind = "kill"',
             'kind = "delay"\namount = "1s"\njitter = "2s"',
-            "the jitter is at most the delay",
+            "the jitter must not exceed the delay",
         ),
         ('kind = "kill"', 'kind = "slow-disk"\namount = "5m"', "a slow disk takes up to"),
         ('kind = "kill"', 'kind = "drop"\namount = "3s"', "is no share"),
