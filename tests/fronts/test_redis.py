@@ -471,3 +471,14 @@ def test_each_row_names_the_handler_that_knows_its_command() -> None:
     ):
         assert {name.upper().encode() for name in rows(handler)} <= functions.keys()
     assert all(spec.role != "read" for spec in SPECS.values() if "write" in spec.flags)
+
+
+def test_a_discarded_transaction_leaves_the_mode_and_its_quorums_alone() -> None:
+    def request_after(*lines):
+        connection = RedisConnection(1)
+        talk(connection, "KV.MODE eventual R 3 W 3", *lines)
+        connection.receive(b"GET a\r\n")
+        return [question for _, question in connection.take().questions]
+
+    assert request_after("KV.MODE eventual R 1 W 1") != request_after()
+    assert request_after("MULTI", "KV.MODE eventual R 1 W 1", "SET a 1", "EXEC") == request_after()

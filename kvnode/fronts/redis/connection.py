@@ -92,7 +92,17 @@ PACKERS: dict[int, Packer] = {2: pack, 3: lambda reply: pack(reply, 3)}
 SCRIPT_PACKERS: dict[Packer, Packer] = {each: partial(pack_only, each) for each in PACKERS.values()}
 
 
-CHANGEABLE = ("db", "mode", "version", "name", "_follows", "_reads_anywhere", "_silent", "_skips")
+CHANGEABLE = (
+    "db",
+    "mode",
+    "_quorums",
+    "version",
+    "name",
+    "_follows",
+    "_reads_anywhere",
+    "_silent",
+    "_skips",
+)
 """Attributes of a connection that a queued command may set."""
 
 
