@@ -42,7 +42,7 @@ def demo(
         str | None,
         typer.Argument(
             metavar="[NAME]",
-            help="A demo, `film` for a short film of the console, or `tour` for all failure demos.",
+            help="A demo, `film` for a short film of the console, or `tour` for the main demos.",
         ),
     ] = None,
     dashboard: Annotated[
