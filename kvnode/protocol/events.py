@@ -42,9 +42,9 @@ def type_of(event: Event) -> EventType | None:
     return declared if declared is not None and declared.accepts(event.fields) else None
 
 
-def _declare(name: str, kind: str, level: str, sentence: str) -> EventType:
+def _declare(name: str, kind: str, level: str, sentence: str, logged_as: str = "") -> EventType:
     assert name not in EVENTS, f"the event {name} is declared twice"
-    EVENTS[name] = EventType(name, kind, level, sentence)
+    EVENTS[name] = EventType(name, kind, level, sentence, logged_as)
     return EVENTS[name]
 
 
@@ -61,7 +61,11 @@ PEER_SUSPECTED = _declare(
     "peer_suspected", "liveness", WARNING, "{node}: {before} -> suspect (suspected by {reporters})"
 )
 PEER_DOWN = _declare(
-    "peer_down", "liveness", WARNING, "{node}: {before} -> down (suspected by {reporters})"
+    "peer_down",
+    "liveness",
+    ERROR,
+    "{node}: {before} -> down (suspected by {reporters})",
+    logged_as=WARNING,
 )
 PEER_UP = _declare("peer_up", "liveness", INFO, "{node}: {before} -> up")
 PEER_RESTARTED = _declare(
@@ -156,27 +160,31 @@ DISK_HAS_ROOM = _declare("disk_has_room", "disk", INFO, "the disk has room again
 UNCLEAN_SHUTDOWN = _declare(
     "unclean_shutdown",
     "amnesia",
-    WARNING,
+    ERROR,
     "unclean shutdown with a durability weaker than fsync: this node may have lost recent writes",
+    logged_as=WARNING,
 )
 DISK_NEW = _declare(
     "disk_new",
     "amnesia",
-    WARNING,
+    ERROR,
     "the data directory of {node} is new, according to {source}; recovering from replicas",
+    logged_as=WARNING,
 )
 DISK_OUTDATED = _declare(
     "disk_outdated",
     "amnesia",
-    WARNING,
+    ERROR,
     "the data directory of {node} is an old copy that lacks {seconds:d} s of writes, "
     "according to {source}; recovering from replicas",
+    logged_as=WARNING,
 )
 DISK_RESTORED = _declare(
     "disk_restored",
     "amnesia",
-    WARNING,
+    ERROR,
     "the data directory is marked as restored: this node votes once it has caught up",
+    logged_as=WARNING,
 )
 ROWS_REFILLED = _declare(
     "rows_refilled",
@@ -209,13 +217,25 @@ REGISTERS_PARTLY_RECOVERED = _declare(
     "being refilled",
 )
 KEY_DAMAGED = _declare(
-    "key_damaged", "unreadable", WARNING, "key {key} fails its checksum; fetching it from replicas"
+    "key_damaged",
+    "unreadable",
+    ERROR,
+    "key {key} fails its checksum; fetching it from replicas",
+    logged_as=WARNING,
 )
 KEY_WAIVED = _declare(
-    "key_waived", "unreadable", WARNING, "an operator accepted the loss of key {key}"
+    "key_waived",
+    "unreadable",
+    ERROR,
+    "an operator accepted the loss of key {key}",
+    logged_as=WARNING,
 )
 KEY_DISCARDED = _declare(
-    "key_discarded", "unreadable", WARNING, "no replica has key {key}; discarding the damaged copy"
+    "key_discarded",
+    "unreadable",
+    ERROR,
+    "no replica has key {key}; discarding the damaged copy",
+    logged_as=WARNING,
 )
 KEYS_REPAIRED = _declare(
     "keys_repaired", "repaired", INFO, "every damaged key of this node is repaired"
@@ -229,23 +249,31 @@ RANGE_MISMATCH = _declare(
 TABLE_DAMAGED = _declare(
     "table_damaged",
     "damage",
-    WARNING,
+    ERROR,
     "the table is damaged ({reason}); rebuilding it from its intact rows",
+    logged_as=WARNING,
 )
-TABLE_REBUILT = _declare("table_rebuilt", "damage", WARNING, "the table is rebuilt: {outcome}")
+TABLE_REBUILT = _declare(
+    "table_rebuilt", "damage", ERROR, "the table is rebuilt: {outcome}", logged_as=WARNING
+)
 ROWS_MISSING = _declare(
     "rows_missing",
     "damage",
-    WARNING,
+    ERROR,
     "{partitions:partition} may have lost rows; refilling them from replicas",
+    logged_as=WARNING,
 )
 ROWS_LOST = _declare(
     "rows_lost", "damage", ERROR, "rows are lost, and they have no replica: see kvctl check"
 )
 ROWS_WAIVED = _declare(
-    "rows_waived", "damage", WARNING, "an operator accepted the loss of rows that had no replica"
+    "rows_waived",
+    "damage",
+    ERROR,
+    "an operator accepted the loss of rows that had no replica",
+    logged_as=WARNING,
 )
-REBUILD_WAITS = _declare("rebuild_waits", "damage", WARNING, "{reason}")
+REBUILD_WAITS = _declare("rebuild_waits", "damage", ERROR, "{reason}", logged_as=WARNING)
 HISTORY_FAILED = _declare("history_failed", "history", WARNING, "{node}: {reason}")
 
 # ---- the ring and its members ------------------------------------------------------------------
@@ -292,9 +320,10 @@ MEMBERS_LEAVE = _declare(
 REMOVAL_FORCED = _declare(
     "removal_forced",
     "branch",
-    WARNING,
+    ERROR,
     "an operator removed members by force; they cannot rejoin with their data (ring branch "
     "{branch})",
+    logged_as=WARNING,
 )
 NODE_REMOVED = _declare(
     "node_removed",

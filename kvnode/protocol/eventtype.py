@@ -10,12 +10,14 @@ A sentence declares the fields and their types:
     {hints:hint}   an integer, shown with this noun: "1 hint", "2 hints"
     {seconds:g}    a float
 
-The level is the same in the node's log and in kvctl:
+The levels:
 
-    error      the node stops, or refuses to work until an operator acts: page somebody
+    error      a node is down or refuses to work, or its data is lost or damaged
     warning    the cluster is degraded, or may have lost something: look soon
     info       starts, stops, changes of shape, recoveries
     debug      single steps of background work that are retried. kvctl lists them as `info`
+
+An error in the log is a reason to page somebody. So one that the cluster survives is `logged_as` a warning.
 """
 
 from __future__ import annotations
@@ -36,10 +38,13 @@ _TYPES: dict[str, type] = {"": str, "d": int, "g": float}
 class EventType:
     """The declaration of an event. Call it with the values of its fields."""
 
-    def __init__(self, name: str, kind: str, level: str, sentence: str) -> None:
+    def __init__(
+        self, name: str, kind: str, level: str, sentence: str, logged_as: str = ""
+    ) -> None:
         self.name = name
         self.kind = kind
         self.level = level
+        self.log_level = logged_as or level
         self.sentence = sentence
         self.fields = {
             field: _TYPES.get(spec, int) for _, field, spec in parts_of(sentence) if field

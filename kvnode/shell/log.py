@@ -20,6 +20,7 @@ import msgspec
 
 from kvnode import config
 from kvnode.config.textfile import private
+from kvnode.protocol.events import EVENTS
 from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.requests import Event
 
@@ -29,14 +30,15 @@ STDERR = 2
 
 def write_event(log: logging.Logger, event: Event) -> None:
     """Log an event at its level."""
-    log.log(LEVELS[event.level], "%s", event.text, extra={"kind": event.kind, "cause": event.cause})
+    level = LEVELS[EVENTS[event.cause].log_level if event.cause in EVENTS else event.level]
+    log.log(level, "%s", event.text, extra={"kind": event.kind, "cause": event.cause})
 
 
 def log_occurrence(log: logging.Logger, occurrence: Occurrence, kind: str = "") -> None:
     """Log an event that the node does not keep, under its own kind or under this one."""
     declared = occurrence.type
     extra = {"kind": kind or declared.kind, "cause": declared.name}
-    log.log(LEVELS[declared.level], "%s", occurrence.text, extra=extra)
+    log.log(LEVELS[declared.log_level], "%s", occurrence.text, extra=extra)
 
 
 class JsonLines(logging.Formatter):

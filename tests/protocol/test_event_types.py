@@ -40,7 +40,11 @@ def test_the_log_and_kvctl_agree_on_each_event(caplog):
         write_event(logging.getLogger("events"), event)
         logged = json.loads(JsonLines("n1").format(caplog.records[-1]))
         listed = event_json(msgspec.msgpack.decode(msgspec.msgpack.encode(event), type=Event))
-        assert logged["level"] == declared.level
+        assert logged["level"] == declared.log_level
+        assert declared.log_level == declared.level or (declared.log_level, declared.level) == (
+            "warning",
+            "error",
+        )
         assert listed["level"] == declared.level.replace("debug", "info")
         assert logged["cause"] == listed["cause"] == declared.name
 
@@ -73,7 +77,7 @@ def test_an_unknown_event_keeps_its_text():
     later = Event(1, 1, "n1", "disk", "the disk is hot", "disk_hot", "error", (("celsius", 90),))
     assert upgraded(later) == later and Filter(level="error").wants(later)
     older = upgraded(Event(1, 1, "n1", "amnesia", "in other words"))
-    assert (older.text, older.cause, older.level) == ("in other words", "", "warning")
+    assert (older.text, older.cause, older.level) == ("in other words", "", "error")
 
 
 VALUES = st.text(max_size=8) | st.integers() | st.floats()

@@ -26,6 +26,7 @@ from kvctl.facts.happenings import happening
 from kvctl.facts.news import news_of
 from kvnode.protocol import events
 from kvnode.protocol import messages as m
+from kvnode.protocol.eventtype import LEVELS
 from kvnode.protocol.history import AskHistory
 from kvnode.protocol.legacy.events import SENTENCES, upgraded, with_frozen_text
 from kvnode.shell.history.archive import Archive, HistoryRead
@@ -48,7 +49,7 @@ from kvnode.protocol.requests import EventList
 reply, rows = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=tuple[EventList, HistoryRows])
 assert reply.events == node_history(rows).events
 sys.stdout.buffer.write(msgspec.json.encode([
-    (e, happening(e).kind, happening(e).about, news_of([e]),
+    (e, happening(e).level, happening(e).kind, happening(e).about, news_of([e]),
      bool(CARRIED_OUT.search("ann sent " + e.text)))
     for e in reply.events
 ]))
@@ -84,10 +85,11 @@ def test_the_older_kvctl_reads_each_event_as_ours_does_and_ours_reads_it_back(ol
 
     output = subprocess.check_output([*old.wrap, sys.executable, "-c", OLD_READER], input=frames)
 
-    for event, (older, *reading) in zip(sent, json.loads(output), strict=True):
+    for event, (older, level, *reading) in zip(sent, json.loads(output), strict=True):
         fact, news = happening(event), json.loads(msgspec.json.encode(news_of([event])))
         carried_out = events.type_of(event) in CARRIED_OUT
         assert reading == [fact.kind, fact.about, news, carried_out], event
+        assert LEVELS.index(fact.level) >= LEVELS.index(level) or event.cause == "cluster_started"
         assert len(older) == 5 and upgraded(m.Event(*older)) == event
 
 

@@ -14,7 +14,6 @@ from kvctl.console.model.view import fault_name, node_list
 from kvctl.console.text.figures import clock
 from kvctl.console.widgets.tones import Line
 from kvctl.facts.happenings import Happening, happening, happenings
-from kvctl.facts.health import DOWN
 from kvnode.protocol.events import PARTITION_REPAIRED, kind_label, type_of
 from kvnode.protocol.eventtype import ERROR, WARNING, render
 from kvnode.protocol.requests import Event
@@ -37,8 +36,8 @@ def event_text(fact: Happening) -> str:
 
 
 def event_tone(fact: Happening) -> str:
-    """The tone of a fact's level. A node that is down has the tone that it has on all screens."""
-    return "bad" if fact.state == DOWN else LEVEL_TONES.get(fact.level, "plain")
+    """The tone of a fact's level."""
+    return LEVEL_TONES.get(fact.level, "plain")
 
 
 def event_lines(events: Sequence[Event], room: int) -> list[Line]:

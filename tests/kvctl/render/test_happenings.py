@@ -43,7 +43,7 @@ def of_a_crash() -> list[Event]:
 def test_a_crash_and_a_return_are_two_lines() -> None:
     """Each names the node and all who noticed it, however many events that made."""
     facts = happenings(of_a_crash())
-    assert [(one.text, one.level) for one in facts] == [("n3 is down", WARNING), ("n3 is up", INFO)]
+    assert [(one.text, one.level) for one in facts] == [("n3 is down", "error"), ("n3 is up", INFO)]
     assert facts[0].told_by == ("n1", "n2", "n4", "n5")
     assert [row[1:4] for row in events_view(of_a_crash()).table.rows] == [
         ("n3", "liveness", "n3 is down"),
