@@ -28,7 +28,7 @@ from msgspec.structs import replace
 from kvctl.client import endpoints as where
 from kvctl.client import requests
 from kvctl.client.call import Call
-from kvctl.client.errors import Invalid, KvError
+from kvctl.client.errors import Invalid, KvError, error_of_command
 from kvctl.client.items import Written
 from kvctl.client.operations import Operations
 from kvctl.client.pool import Pool
@@ -287,5 +287,5 @@ def put_step(client: Client, step: KeyStep) -> Written:
     assert isinstance(call.outcome, m.Written)
     reply = msgspec.msgpack.decode(call.outcome.reply)
     if isinstance(reply, dict):
-        raise Invalid(reply["text"].removeprefix("ERR ")).about(step.key)
+        raise error_of_command(reply).about(step.key)
     return written

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, TypeAlias, TypedDict
 import msgspec
 
 from kvctl.client.call import GRACE_S
-from kvctl.client.errors import Invalid, KvError
+from kvctl.client.errors import Invalid, KvError, error_of_command
 from kvctl.client.items import Item, NotFound, Sibling, Written
 from kvctl.client.session import Call, Session
 from kvnode import config
@@ -489,7 +489,7 @@ class Transacting:
         assert isinstance(call.outcome, m.Written)
         replies = msgspec.msgpack.decode(call.outcome.reply)
         if isinstance(replies, dict):
-            raise Invalid(replies["text"].removeprefix("ERR "))
+            raise error_of_command(replies)
         return replies  # type: ignore[no-any-return]
 
 

@@ -783,7 +783,8 @@ CHANGE_VOTES_LOST = Cause(
     "change_votes_lost",
     Error.INDETERMINATE,
     "the change was not decided in time; {need} must agree. These members are up, but may "
-    "have lost votes: {nodes}. The others are too few: stop the members with new disks, then "
+    "have lost votes: {nodes}. The others are too few. Give up the members that are down with "
+    "`kvctl repair waive`, or stop the members with new disks and "
     "`kvctl cluster force-remove` them",
     _STATUS,
 )

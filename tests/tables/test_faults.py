@@ -11,6 +11,7 @@ from kvnode import config
 from kvnode.core.ranges.majority import value_in
 from kvnode.core.values.consensus import LOCKED
 from kvnode.core.values.damage import LOST_LEAVES, encode_leaves
+from kvnode.protocol import causes
 from kvnode.protocol.dynamodb import keys
 from kvnode.sim.world.sdk import SdkCall, http_request
 from tests.harness.sim.registers import prepare_next_write
@@ -339,7 +340,7 @@ def test_a_scan_names_a_loss_instead_of_leaving_out_items(consistent):
     table.world.disk("n1")._platter_facts[LOST_LEAVES] = encode_leaves({0: 1})
     table.world.restart("n1")
     table.world.run(1_000)
-    assert "n1 has lost the only copy" in str(table.call("Scan", ConsistentRead=consistent).reply)
+    assert causes.ONLY_COPY_LOST.appears_in(table.call("Scan", ConsistentRead=consistent).reply)
 
 
 def test_a_write_with_an_index_is_one_commit_in_one_round():

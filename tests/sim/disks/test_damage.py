@@ -16,7 +16,7 @@ from kvnode.core.values.damage import (
 )
 from kvnode.core.values.hashtree import leaf_of
 from kvnode.core.values.leafsets import leaf_set
-from kvnode.protocol import causes
+from kvnode.protocol import causes, refusals
 from kvnode.protocol.messages import ChangeKind, Failed, RunScrub, Status, WaiveVotes
 from kvnode.protocol.types import Ballot, time_to_wall
 from kvnode.sim.world.world import World
@@ -214,7 +214,9 @@ def test_a_partition_that_has_lost_its_only_copy_of_a_row_moves_after_a_waiver(n
     world.run_until(lambda: len(world.ring.moves) == 1, 120_000)
     world.run(20_000)
     assert len(world.ring.moves) == 1
-    assert "the only copy" in str([r.moves for r in world.ask("n1", Status(99, 500)).reports])
+    assert refusals.sentence_of(refusals.ONLY_COPY_DAMAGED) in str(
+        [r.moves for r in world.ask("n1", Status(99, 500)).reports]
+    )
     world.order("n1", WaiveVotes(1))
     world.run_until(lambda: not world.ring.moves, 120_000)
 

@@ -32,7 +32,7 @@ def test_what_adds_data_is_refused_without_a_trace_and_all_else_goes_on(fullness
     lines = "SET new 1", "APPEND a x", "MSET a 2 z 1", "HSET h i 3", "SET e 2", "RPUSH l 1"
     for line in (*lines, "COPY a z", "COPY a A"):
         (reply,) = ask(world, "n2", line)
-        assert "is full: keys can be read and deleted" in reply.text, line
+        assert causes.DISK_FULL.appears_in(reply.text), line
         assert not reply.text.startswith("UNSURE")
     for mode in ("eventual", "quorum", "strong"):
         failed = world.wait(world.put("new", "1", "n1", mode=mode)).failed
@@ -56,7 +56,7 @@ def test_a_script_that_has_read_the_time_adds_no_data_to_full_disks_either() -> 
     )
     world.run_until(lambda: bool(replies))
 
-    assert "is full: keys can be read and deleted" in replies[0].text
+    assert causes.DISK_FULL.appears_in(replies[0].text)
 
 
 def test_without_any_room_deletes_are_refused_too_and_reads_go_on() -> None:

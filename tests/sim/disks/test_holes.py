@@ -14,6 +14,7 @@ from kvnode.core.registers.recovery.rejoin import VOTELESS
 from kvnode.core.values.consensus import hole_of
 from kvnode.core.values.store import is_hole
 from kvnode.core.values.versions import held_of
+from kvnode.protocol import causes
 from kvnode.protocol.events import KEY_DISCARDED
 from kvnode.protocol.messages import (
     ChangeKind,
@@ -134,7 +135,9 @@ def test_one_damaged_register_and_one_lost_disk_cost_the_votes_for_one_key(world
     assert holes(world) == {"n2": 1, "n3": 1}
     assert put(world, BAD, "w").failed.error in (Error.UNAVAILABLE, Error.INDETERMINATE)
     told = scanned(world)
-    assert "r=2 cannot be met for b'k7': n2, n3 cannot read it" in str(told)
+    assert told.sentence.startswith(
+        str(causes.ROW_UNAVAILABLE(need=2, key=b"k7", nodes="n2, n3", damage=""))
+    )
     assert isinstance(
         world.ask(
             "n1",

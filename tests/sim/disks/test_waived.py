@@ -97,7 +97,7 @@ def test_a_cluster_whose_third_founder_never_came_can_go_on_without_it() -> None
         assert world.wait(world.put("k", "v", "n1", mode=mode)).failed.hint == "kvctl check"
     assert "is new" in unsure(world, "n1")
     refused = world.reshape("n1", (ChangeKind.LEAVE, "n3", ""))
-    assert isinstance(refused, Failed) and refused.cause == causes.CHANGE_LACKS_VOTES
+    assert isinstance(refused, Failed) and refused.cause == causes.CHANGE_VOTES_LOST
     waived(world, "n1", "n2")
     world.run(1_000)
     assert works(world, "quorum") and works(world, "strong")

@@ -14,7 +14,7 @@ from tests.harness.fronts.one_dict import OneDict
 from tests.harness.sim.doors import ask, started
 
 SET = b"set k 0 0 1\r\nv\r\n"
-REFUSED = b"which databases are caches\r\n"
+REFUSED = f"{causes.CACHES_UNKNOWN()}\r\n".encode()
 
 
 @pytest.fixture

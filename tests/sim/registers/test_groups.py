@@ -81,7 +81,7 @@ def test_a_full_disk_refuses_new_pending_entries_and_takes_acknowledgements(worl
     for name in world.nodes:
         world.disk(name).fullness = FULL
     world.run(1_000)
-    assert "full" in str(ask(world, "n1", WAIT.format("c")))
+    assert causes.DISK_FULL.appears_in(ask(world, "n1", WAIT.format("c")))
     for number in range(1, 21):
         assert ask(world, "n1", f"XACK s g {number}", f"XDEL s {number}") == [1, 1]
 
@@ -105,7 +105,9 @@ def test_no_group_is_stored_while_a_member_is_older_and_none_is_heard_afterwards
 def test_an_older_backup_is_asked_to_upgrade(world) -> None:
     world.run(500)
     world.ask("n1", OpenSnapshot(1, 7, 250, knows_pages=True))
-    assert "consumer groups: upgrade kvctl" in str(world.ask("n1", ReadSnapshot(2, 7, b"")))
+    assert str(causes.SNAPSHOT_NEEDS_NEWER_KVCTL(what="consumer groups", version="0.6.0")) in str(
+        world.ask("n1", ReadSnapshot(2, 7, b""))
+    )
 
 
 @pytest.mark.parametrize(("profile", "seed"), [("calm", 1), ("hostile", 2)])

@@ -303,7 +303,7 @@ def test_an_older_backup_is_asked_to_upgrade() -> None:
     world = with_queue()
     world.run(config.FENCE_MS)  # as between two attempts of kvctl
     world.ask("n1", OpenSnapshot(1, 7, 250))
-    assert "upgrade kvctl" in str(world.ask("n1", ReadSnapshot(2, 7, b"")))
+    assert causes.SNAPSHOT_NEEDS_NEWER_KVCTL.appears_in(world.ask("n1", ReadSnapshot(2, 7, b"")))
 
 
 @pytest.mark.parametrize("fullness", [FULL, OVERFULL])
@@ -313,7 +313,7 @@ def test_a_full_disk_refuses_pushes_and_lets_a_queue_drain(fullness) -> None:
         world.disk(name).fullness = fullness
     world.run(1_000)
     for push in ("RPUSH q x", PUSH):
-        assert "full" in str(ask(world, "n1", push))
+        assert causes.DISK_FULL.appears_in(ask(world, "n1", push))
     assert [ask(world, "n1", "LPOP q")[0] for _ in JOBS] == JOBS
 
 

@@ -7,6 +7,7 @@ import pytest
 
 from kvctl.backup.entries import EntryMerger
 from kvnode.core.values.consensus import ACCEPTED, LOCKED, unpack_ballot
+from kvnode.protocol import causes
 from kvnode.protocol import messages as m
 from kvnode.protocol.backup.snapshots import OpenSnapshot, ReadSnapshot, ReleaseSnapshot
 from kvnode.protocol.transactions import ENDINGS, HOLD
@@ -227,7 +228,7 @@ def test_an_older_kvctl_gets_a_snapshot_without_staged_intents_or_none(story):
     world.ask("n1", OpenSnapshot(1, 7, 250))
     assert isinstance(world.ask("n1", ReleaseSnapshot(2, 7)), m.Failed)
     world.ask("n2", OpenSnapshot(3, 7, 250))
-    assert "upgrade kvctl" in str(world.ask("n2", ReadSnapshot(4, 7, b"")))
+    assert causes.SNAPSHOT_HAS_TRANSACTION.appears_in(world.ask("n2", ReadSnapshot(4, 7, b"")))
 
     before = story.counted("in_one_round")
     assert ask(world, "n1", *BOTH) == [3, 3]

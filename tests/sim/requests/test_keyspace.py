@@ -12,6 +12,7 @@ from kvctl.client.typist import Typist
 from kvnode.config import Settings
 from kvnode.core.registers.intents import MISSING
 from kvnode.core.values.consensus import decode_register
+from kvnode.protocol import causes
 from kvnode.protocol.messages import Condition, Error, Get, Put, Scan, Written
 from kvnode.protocol.types import ALL, DEFAULT, EVENTUAL, STRONG, NodeId, Version, decode_record
 from kvnode.sim.judge.redis import ErrorReply
@@ -19,9 +20,7 @@ from kvnode.sim.world.clients import Call
 from kvnode.sim.world.world import World
 from tests.harness.sim.dialogue import ask, send
 
-REFUSED = ErrorReply(
-    "ERR the key has mode eventual, and this needs mode strong: kvctl convert cart"
-)
+REFUSED = ErrorReply(f"ERR {causes.EVENTUAL_KEY()}: kvctl convert cart")
 
 
 @pytest.fixture

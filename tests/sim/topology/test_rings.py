@@ -25,7 +25,6 @@ from kvnode.protocol.messages import (
 )
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import NodeId
-from kvnode.protocol.wire import Error
 from kvnode.sim.world.world import World
 from tests.harness.cases import later, many, some
 from tests.harness.core.hand import N2, N3, Hand
@@ -75,8 +74,8 @@ class Rings:
         """Have a ring chosen that differs from all others of its epoch."""
         ring = self.world.node(name).node.ring
 
-        def then(error: Error | None, _: str) -> None:
-            if error is None:
+        def then(failure) -> None:
+            if failure is None:
                 self.chosen.append(mark)
 
         self.decree(name).propose(
