@@ -190,28 +190,43 @@ def test_publishers_wait_for_a_member_that_is_behind_but_not_for_ever(world, mon
     assert len(replies) == 100 and not subscriber.wire.open
 
 
+def too_many(what):
+    return causes.TOO_MANY_TOPICS(node="n1", count=3, what=what, limit=2)
+
+
+TOO_LARGE = causes.MESSAGES_TOO_LARGE(size=66, limit=2)
+
+
 @pytest.mark.parametrize(
     ("limit", "lines", "error"),
     [
-        ("INTERESTS_MAX", ["SUBSCRIBE a b c"], "3 channels, patterns and keys"),
-        ("INTERESTS_MAX", ["BLPOP a b c 0"], "3 channels, patterns and keys"),
-        ("INTERESTS_BYTES_MAX", ["SUBSCRIBE abc"], "3 bytes of channels, patterns and keys"),
-        ("SUBSCRIPTIONS_MAX", ["SUBSCRIBE a b c"], "3 subscriptions"),
-        ("SUBSCRIBED_PATTERNS_MAX", ["PSUBSCRIBE a b c"], "3 patterns"),
-        ("SUBSCRIBED_PATTERNS_BYTES_MAX", ["PSUBSCRIBE a bc"], "3 bytes of patterns"),
-        ("CHANNEL_BYTES_MAX", ["SUBSCRIBE abc"], "channel has 3 bytes"),
-        ("CHANNEL_PATTERN_BYTES_MAX", ["PSUBSCRIBE abc"], "pattern has 3 bytes"),
-        ("PUBLISHED_BYTES_MAX", ["PUBLISH c abc"], "message has 3 bytes"),
-        ("BLOCKING_KEYS_MAX", ["BLPOP a b c 0"], "3 keys"),
-        ("PUBLISHED_TOGETHER_BYTES_MAX", ["MULTI", "SET k v", "PUBLISH c m", "EXEC"], "66 bytes"),
-        ("PUBLISHED_TOGETHER_BYTES_MAX", ["EVAL 'redis.call([[publish]], 1, 2)' 0"], "66 bytes"),
+        ("INTERESTS_MAX", ["SUBSCRIBE a b c"], too_many("channels, patterns and keys")),
+        ("INTERESTS_MAX", ["BLPOP a b c 0"], too_many("channels, patterns and keys")),
+        (
+            "INTERESTS_BYTES_MAX",
+            ["SUBSCRIBE abc"],
+            too_many("bytes of channels, patterns and keys"),
+        ),
+        (
+            "SUBSCRIPTIONS_MAX",
+            ["SUBSCRIBE a b c"],
+            causes.TOO_MANY_SUBSCRIPTIONS(node="n1", count=3, limit=2),
+        ),
+        ("SUBSCRIBED_PATTERNS_MAX", ["PSUBSCRIBE a b c"], too_many("patterns")),
+        ("SUBSCRIBED_PATTERNS_BYTES_MAX", ["PSUBSCRIBE a bc"], too_many("bytes of patterns")),
+        ("CHANNEL_BYTES_MAX", ["SUBSCRIBE abc"], "channel has 3 bytes; the limit is 2"),
+        ("CHANNEL_PATTERN_BYTES_MAX", ["PSUBSCRIBE abc"], "pattern has 3 bytes; the limit is 2"),
+        ("PUBLISHED_BYTES_MAX", ["PUBLISH c abc"], "message has 3 bytes; the limit is 2"),
+        ("BLOCKING_KEYS_MAX", ["BLPOP a b c 0"], "3 keys; the limit is 2"),
+        ("PUBLISHED_TOGETHER_BYTES_MAX", ["MULTI", "SET k v", "PUBLISH c m", "EXEC"], TOO_LARGE),
+        ("PUBLISHED_TOGETHER_BYTES_MAX", ["EVAL 'redis.call([[publish]], 1, 2)' 0"], TOO_LARGE),
     ],
 )
 def test_a_limit_is_named_and_the_connection_goes_on(world, monkeypatch, limit, lines, error):
     monkeypatch.setattr(config, limit, 2)
     client = Client(world, "n1")
 
-    assert f"{error}; the limit is 2" in str(client.ask(*lines))
+    assert str(error) in str(client.ask(*lines))
     assert client.ask("GET k") is None
 
 
