@@ -209,15 +209,6 @@ class Console(App[None]):
         self.crash: Exception | None = None
         """The exception that ended the console, if one did."""
         self._own_loop: asyncio.AbstractEventLoop | None = None
-        if feed.replay is not None:
-            for key in keymap.REPLAY_KEYS:
-                self.bind(
-                    key.keys,
-                    key.action,
-                    description=key.label,
-                    show=False,
-                    key_display=key.shown_as,
-                )
 
     def _load_theme(self) -> None:
         for theme in (NIGHT, DAY, SIXTEEN):
@@ -247,6 +238,7 @@ class Console(App[None]):
         self.delay_update()  # the first page is painted once, when it is complete
         if os.environ.get("SSH_CONNECTION") or os.environ.get("SSH_TTY") or self.is_web:
             self.animation_level = "none"
+        own: dict[str, str] = {}
         try:
             own = keymap.read_keymap(home() / "keys.toml", self.key_ids())
             self.set_keymap(own)
@@ -255,6 +247,11 @@ class Console(App[None]):
             self._keys |= lost | own
         except Invalid as error:
             self.say(error.message, "bad")
+        if self.feed.replay is not None:
+            for key in keymap.REPLAY_KEYS:  # `bind` takes no id, so the keymap does not reach these
+                keys = own.get(key.id, key.keys)
+                shown = None if key.id in own else key.shown_as
+                self.bind(keys, key.action, description=key.label, show=False, key_display=shown)
         self.feed.start(self.take_view)
         if self.first_screen:
             self.call_later(self.action_go, self.first_screen)

@@ -10,11 +10,14 @@ import msgspec
 import pytest
 
 from kvctl.client.errors import Invalid, Refused
+from kvctl.console.app import Console
+from kvctl.console.model.feeds import ReplayFeed
 from kvctl.console.model.recording import BLOCK_SAMPLES, GZIP, Recorder, Recording
 from kvctl.console.model.replay import Replay
 from kvctl.console.model.sample import Sample
 from kvctl.console.model.view import ClusterView, advance
 from kvctl.render.faults import ACTIVE, Listed
+from tests.harness.kvctl.pilot import awaited, settled
 from tests.harness.kvctl.reports import N1, N2, N3, WALL, report, ring3
 
 RING = ring3()
@@ -212,3 +215,16 @@ def test_it_plays_at_its_pace_and_stops_when_told(written: Path) -> None:
     replay.seek(10**9)
     assert turn() == SAMPLES - 1
     assert replay.position.playing is False
+
+
+@awaited
+async def test_the_keys_of_a_replay_can_be_remapped(written, tmp_path, monkeypatch):
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
+    (tmp_path / "keys.toml").write_text('step_on = "f8"\n')
+    replay, steps = Replay(Recording(written), playing=False), []
+    monkeypatch.setattr(replay, "step", steps.append)
+    async with Console(ReplayFeed(replay)).run_test(size=(120, 36)) as pilot:
+        await settled(pilot)
+        await pilot.press("comma", "full_stop", "comma", "f8")
+        await settled(pilot)
+    assert steps == [-1, -1, 1]
