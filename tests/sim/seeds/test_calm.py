@@ -7,10 +7,12 @@ from collections import Counter
 import pytest
 
 from bench.variations import CAMPAIGN_SEEDS_MIN, report_variations
-from kvctl.scenarios.simulating import Wanted, run_one
+from kvctl.scenarios.simulating import Wanted, run, run_one
 from kvnode.sim.cases import calm
 from kvnode.sim.cases.variations import IDLE_MS
 from kvnode.sim.world.world import World
+from tests.harness.cases import later
+from tests.harness.sim.schedules import stored
 
 
 @pytest.mark.parametrize("mode", ["eventual", "quorum", "strong"])
@@ -22,11 +24,12 @@ def test_clients_that_rest_and_leave_meet_no_failure_and_nothing_stale(mode):
     assert wanted <= verdict.report.variations.keys()
 
 
-@pytest.mark.parametrize("seed", [114, pytest.param(176, marks=pytest.mark.slow)])
-def test_a_script_that_five_busy_proposers_keep_from_its_key_is_queued_again(seed):
-    wanted = Wanted(profile="calm", mode="strong", clients="mixed", seconds=4, rate=32)
-    verdict = run_one(seed, wanted)
-    assert verdict.passed, verdict.explain()
+@pytest.mark.parametrize(
+    "name", ["script_beside_proposers", *later("script_beside_proposers_long")]
+)
+def test_a_script_that_five_busy_proposers_keep_from_its_key_is_queued_again(name):
+    report = run(stored(name))
+    assert report.passed, report.judgement
 
 
 def test_a_seed_with_a_short_grace_reaps_tombstones_of_both_modes():

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-import tomllib
-from pathlib import Path
-
-import msgspec
 import pytest
 
 from kvctl.cli import run as kvctl
 from kvctl.scenarios.simulating import Wanted, run, run_all
-from kvnode.sim.cases.case import Case
 from kvnode.sim.judge.serial import unserializable
 from kvnode.sim.judge.transactions import Transaction
 from kvnode.sim.mixed.features import PAIRS
 from kvnode.sim.mixed.verdict import UNSURE
+from tests.harness.sim.schedules import stored
 
 SEEDS_MAX = 60
 
@@ -34,44 +30,25 @@ def test_every_pair_of_features_that_can_meet_does_and_nothing_is_lost() -> None
 
 
 def test_without_faults_changes_of_the_ring_disconnect_no_subscriber() -> None:
-    wanted = Wanted(mode="strong", clients="mixed", profile="calm", seconds=4, rate=4, reshape=True)
-    for verdict in run_all((2, 4), wanted, 1):
-        assert verdict.passed, verdict.explain()
-        outcomes = verdict.report.outcomes
-        assert (
-            verdict.report.changes and outcomes["messages_received"] and outcomes["elements_popped"]
-        )
+    for name in ("subscribers_beside_moves_1", "subscribers_beside_moves_2"):
+        report = run(stored(name))
+        assert report.passed, report.judgement
+        assert report.changes
+        assert report.outcomes["messages_received"] and report.outcomes["elements_popped"]
 
 
 def test_a_subscriber_that_is_confirmed_late_starts_no_write_in_the_next_act() -> None:
-    wanted = Wanted(
-        mode="strong", clients="mixed", profile="hostile", seconds=4, rate=32, reshape=True
-    )
-    (verdict,) = run_all((1879,), wanted, 1)
-    assert verdict.passed, verdict.explain()
+    report = run(stored("late_subscriber"))
+    assert report.passed, report.judgement
 
 
 def test_commands_that_queue_or_get_their_memory_after_a_pause_are_answered_in_time() -> None:
-    wanted = Wanted(
-        mode="strong",
-        clients="mixed",
-        profile="hostile",
-        seconds=4,
-        rate=32,
-        nodes=6,
-        placement="groups",
-    )
-    (verdict,) = run_all((589,), wanted, 1)
-    assert verdict.passed, verdict.explain()
+    report = run(stored("memory_after_pause"))
+    assert report.passed, report.judgement
 
 
 def test_a_join_that_meets_an_interrupted_restore_does_not_keep_it_from_ending() -> None:
-    stored = tomllib.loads(Path(__file__).with_name("join_during_restore.toml").read_text())
-    for op in stored["ops"]:
-        op["key"] = op["key"].encode()
-        op["commands"] = [[word.encode() for word in words] for words in op.get("commands", ())]
-
-    report = run(msgspec.convert(stored, Case))
+    report = run(stored("join_during_restore"))
 
     assert report.passed, report.judgement
     assert report.outcomes["restores_failed"] and report.outcomes["restored_keys"]

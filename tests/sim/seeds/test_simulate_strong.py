@@ -13,13 +13,14 @@ from pathlib import Path
 import pytest
 
 from kvctl.cli import run as kvctl
-from kvctl.scenarios.simulating import Wanted, run_one
+from kvctl.scenarios.simulating import run
 from kvnode.config import Settings
 from kvnode.core.registers import acceptor
 from kvnode.core.state.promises import Promises
 from kvnode.core.values.consensus import NOT_ACCEPTED
 from tests.harness.cases import many, some
 from tests.harness.sim.plants import a_write_is_made_again, reads_do_not_complete_what_they_show
+from tests.harness.sim.schedules import stored
 
 SHORT = ["simulate", "--mode", "strong", "--minutes", "1", "-o", "json"]
 
@@ -43,8 +44,7 @@ def test_the_command_says_whether_it_was_linearizable(capsys: pytest.CaptureFixt
 
 def test_a_leave_may_wait_for_a_wiped_node_that_is_still_down_when_the_run_ends():
     """That node takes its partitions only after the write deadline, which is no failure to heal."""
-    wanted = Wanted(profile="hostile", mode="strong", clients="redis", seconds=5, rate=40)
-    report = run_one(194, wanted).report
+    report = run(stored("leave_awaits_wiped_node"))
     assert report.passed
     assert report.healed_ms > Settings().write_deadline_ms
 
