@@ -19,8 +19,8 @@ from typing import Any
 from kvctl.cli.line.tree import tree_of
 from kvctl.effects import Reads
 from kvnode import config
-from kvnode.sim.cases.campaign import CaseReport
 from kvnode.sim.cases.limits import TINY
+from kvnode.sim.cases.report import CaseReport
 
 SIZE = re.compile(r"\w+(?<!_MS)(?<!_S)_MAX")
 REFUSES = re.compile(r"refus|an error|discarded|fails")

@@ -1,4 +1,4 @@
-"""`make test-mixed`: hostile seeds of the mixed workload, in which all features meet on the same keys.
+"""`make test-mixed`: hostile seeds that each draw their workloads, so that all features meet on the same keys.
 
 Promises: seeds run on three to nine nodes. Half of them reshape or regroup, and a quarter of each half
 upgrade. Half of all keep groups. A seed that fails is shown with the command that runs it again.
@@ -25,7 +25,7 @@ from kvctl.scenarios.verdict import Verdict
 from kvnode.protocol.ring import PLACEMENTS
 from kvnode.sim.cases.case import Case
 from kvnode.sim.cases.variations import ALWAYS_POSSIBLE, WHEN_MIXED, WITH_FAULTS
-from kvnode.sim.mixed.features import PAIRS
+from kvnode.sim.workloads.features import APART, Feature, pairs_of
 from kvnode.sim.world.clock import derive
 
 
@@ -39,7 +39,9 @@ class WithCopies(Wanted, frozen=True, kw_only=True):
         return replace(case, n=self.copies or case.n)
 
 
-WANTED = WithCopies(mode="strong", clients="mixed", profile="hostile", seconds=4, rate=32)
+WANTED = WithCopies(mode="strong", clients="any", profile="hostile", seconds=4, rate=32)
+PAIRS_SEEDS_MIN = 500
+"""Fewer seeds may miss the rarest pairs by chance."""
 NODES = {3: 4, 4: 3, 5: 3, 6: 2, 7: 1, 8: 1, 9: 1}
 """Size -> how often it is drawn. The time of a seed grows with its nodes, whose mean is five."""
 
@@ -55,6 +57,22 @@ def verdicts(seeds: range, wanted: Wanted, sizes: Sequence[int], jobs: int) -> I
         groups[kind].append(seed)
     for kind, group in groups.items():
         yield from run_campaign(group, kind, jobs)
+
+
+def report_pairs(seeds_of: Counter[str], seeds: int) -> bool:
+    """Print in how many seeds each pair of features has met on one key. False if a campaign has missed
+    a pair that has no stated reason, or if a reason is wrong.
+    """
+    expected = pairs_of(list(Feature))
+    print("seeds in which two features met on one key:")
+    print(", ".join(f"{pair} {seeds_of[pair]}" for pair in expected if seeds_of[pair]))
+    for reason in dict.fromkeys(APART.values()):
+        print(f"apart, because {reason}: {', '.join(p for p in APART if APART[p] == reason)}")
+    if missing := [pair for pair in expected if not seeds_of[pair]]:
+        print(f"never met, without a reason: {', '.join(missing)}")
+    if wrong := [pair for pair in APART if seeds_of[pair]]:
+        print(f"met, although they are said to be apart: {', '.join(wrong)}")
+    return not wrong and (not missing or seeds < PAIRS_SEEDS_MIN)
 
 
 def main() -> int:
@@ -91,8 +109,7 @@ def main() -> int:
             faults=sum(report.faults.values()),
             changes=sum(report.changes.values()),
         )
-    print("seeds in which two features met on one key:")
-    print(", ".join(f"{pair} {pairs[pair]}" for pair in PAIRS))
+    all_met = report_pairs(pairs, options.count)
     fixed = options.copies or options.nodes
     expected = [
         name for name in ALWAYS_POSSIBLE + WITH_FAULTS + WHEN_MIXED if not (fixed and "n=" in name)
@@ -105,7 +122,7 @@ def main() -> int:
         f"{totals['passed']} of {options.count} seeds pass, with {totals['operations']:,} operations, "
         f"{totals['faults']:,} faults and {totals['changes']:,} changes of the ring"
     )
-    return 0 if covered and totals["passed"] == options.count else 1
+    return 0 if all_met and covered and totals["passed"] == options.count else 1
 
 
 if __name__ == "__main__":

@@ -18,8 +18,8 @@ from msgspec.structs import replace
 from kvctl.scenarios.live import LiveGround
 from kvctl.scenarios.machines import Machines, temporary_cluster
 from kvctl.scenarios.running import run_live
-from kvnode.sim.cases.campaign import CaseReport
 from kvnode.sim.cases.case import KINDS, Case, Load, PlannedFault, PlannedOp, plan
+from kvnode.sim.cases.report import CaseReport
 from kvnode.sim.world.clock import START, derive
 
 ROUNDS = int(os.environ.get("STORM_ROUNDS", "100"))

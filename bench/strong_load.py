@@ -23,7 +23,8 @@ from kvctl import AsyncClient, Client, Conflict, KvError
 from kvctl.operate.nodefaults import heal, inflict, new_id
 from kvnode.protocol.faults import PARTITION, Fault
 from kvnode.protocol.types import NodeId
-from kvnode.sim.judge.linear import ANY, FOREVER, RegisterOp
+from kvnode.sim.judge.linear import ANY, RegisterOp
+from kvnode.sim.judge.search import FOREVER
 from tools.live.procs import Cluster
 
 CLIENTS = 4

@@ -9,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from threading import Event
 
 from kvctl import Client, Conflict, KvError
-from kvnode.sim.judge.linear import ANY, FOREVER, RegisterOp, linearizable
+from kvnode.sim.judge.linear import ANY, RegisterOp, linearizable
+from kvnode.sim.judge.search import FOREVER
 
 from .stage import Stage
 

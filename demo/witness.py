@@ -17,9 +17,10 @@ from random import Random
 from kvctl import Client
 from kvctl.scenarios.ending import look, quiet
 from kvctl.scenarios.live import LiveGround
-from kvnode.sim.cases.campaign import CaseReport, Clients, conclude
 from kvnode.sim.cases.case import AN_OWNER, Case, Load, PlannedFault, plan
+from kvnode.sim.cases.report import CaseReport
 from kvnode.sim.judge.check import Violation
+from kvnode.sim.workloads.native import Clients, conclude
 
 SEED, LASTS_MS = 1, 600_000
 LOAD = Load(clients=4, keys=20, rate=25, scans=0, value_bytes=32, single=False, via=AN_OWNER)

@@ -195,9 +195,10 @@ def test_in_core_no_wing_knows_another_one() -> None:
 
 def test_the_judge_knows_no_world_and_a_world_no_case() -> None:
     """It judges real clusters, too."""
+    layers = ("runner", "presets", "workloads", "cases", "world", "judge")
     wrong = [
         f"{path}:{line} imports {name}"
-        for folder, above in (("judge", ("world", "cases")), ("world", ("cases",)))
+        for folder, above in ((name, layers[:place]) for place, name in enumerate(layers))
         for path in NODE
         if path.startswith(f"kvnode/sim/{folder}/")
         for line, name in ours(path)

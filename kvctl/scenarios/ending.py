@@ -21,9 +21,9 @@ from kvctl.facts.health import reports_of
 from kvctl.scenarios.live import LiveGround
 from kvnode.protocol.requests import ClientRequest, ClusterReport, Explain, Explained, Got
 from kvnode.protocol.types import ALL, Record, decode_record
-from kvnode.sim.cases.campaign import JUDGE, Ending
 from kvnode.sim.judge.check import Violation
 from kvnode.sim.judge.story import Replicas
+from kvnode.sim.workloads.native import JUDGE, Ending
 
 LOOK_S = 0.25
 TRIES = 5

@@ -23,13 +23,14 @@ from kvctl.scenarios import load
 from kvctl.scenarios.ending import look, quiet
 from kvctl.scenarios.live import LiveGround
 from kvctl.scenarios.machines import GuardedMachines, Machines, temporary_cluster
-from kvctl.scenarios.sessions import SimSessions
+from kvctl.scenarios.simulating import run
 from kvctl.scenarios.striking import Striker
 from kvctl.scenarios.verdict import Verdict
-from kvnode.sim.cases.campaign import CaseReport, Clients, Ending, conclude, read_registers, run
 from kvnode.sim.cases.case import Case, Kind
+from kvnode.sim.cases.report import CaseReport
 from kvnode.sim.cases.scenario import Scenario, case_of, heals_within_ms
 from kvnode.sim.judge.check import Violation
+from kvnode.sim.workloads.native import Clients, Ending, conclude, read_registers
 from kvnode.sim.world.clock import START, tenths
 
 SERVES_WITHIN_S, CONVERGES_WITHIN_S = 30.0, 60.0
@@ -42,7 +43,7 @@ def run_in_sim(name: str, seed: int | None) -> Verdict:
     scenario = load(name)
     began = time.perf_counter()
     case = case_of(scenario, name, seed)
-    return _verdict(scenario, case, run(case, SimSessions), "sim", time.perf_counter() - began)
+    return _verdict(scenario, case, run(case), "sim", time.perf_counter() - began)
 
 
 def run_on_cluster(name: str, seed: int | None) -> Verdict:

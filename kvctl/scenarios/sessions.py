@@ -111,13 +111,13 @@ class SimPump:
         else:
             self._tick()
 
-    def close(self, why: str) -> None:
+    def close(self, error: NoEndpoint) -> None:
         """End every call, and hear nothing more."""
         self.closed = True
         self.session.abandon(causes.CLIENT_CLOSED())
         queued, self._queued = self._queued, []
         for call, _ in queued:
-            call.outcome = NoEndpoint(why)
+            call.outcome = error
             assert call.notify is not None
             call.notify(call)
 
@@ -143,7 +143,7 @@ class SimPump:
 
     def _tick(self) -> None:
         if self.session.ring is None and self._clock() >= self._connect_by:
-            self.close("no endpoint answers")
+            self.close(NoEndpoint("no endpoint answers"))
         self._ticking = bool(self._queued or self.session.in_flight)
         if not self._ticking:
             return
@@ -231,11 +231,11 @@ class SimSessions:
         """Let a client go on with connections that it has not used for so long."""
         self._connect(client, idle_ms)
 
-    def leave(self, client: bytes, why: str) -> None:
+    def leave(self, client: bytes) -> None:
         """Close a client, whatever it waits for. A new one makes its further calls."""
         self._successors[client] = b"%b.%d" % (client, self.next_number())
         if client in self._pumps:
-            self._pumps.pop(client).close(why)
+            self._pumps.pop(client).close(NoEndpoint.of(causes.CLIENT_CLOSED()))
 
     def _connect(self, client: bytes, idle_ms: int) -> SimPump:
         author = self._world.author(self._successors.get(client, client).decode())

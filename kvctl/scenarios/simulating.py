@@ -22,15 +22,14 @@ from msgspec import Struct
 from kvctl.local.processes import end_with_parent
 from kvctl.output import suggest
 from kvctl.scenarios.schedule import ScheduledTools
-from kvctl.scenarios.sessions import SimSessions
 from kvctl.scenarios.tools import SimTools
 from kvctl.scenarios.verdict import Verdict
 from kvnode.protocol.ring import SPREAD
-from kvnode.sim.cases import campaign
-from kvnode.sim.cases.case import MIXED, NATIVE, Case, keep
-from kvnode.sim.cases.profiles import draw
+from kvnode.sim.cases.case import NATIVE, Case, keep
+from kvnode.sim.cases.report import CaseReport
 from kvnode.sim.cases.shrink import numbers, shrink, spans
-from kvnode.sim.mixed.run import run_mixed
+from kvnode.sim.presets import draw
+from kvnode.sim.runner import run_case
 from kvnode.sim.world.timeline import Tell
 
 SIMULATED_GARBAGE = 200_000
@@ -96,14 +95,12 @@ class Wanted(Struct, frozen=True, kw_only=True):
 ENDS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
-def run(case: Case, tell: Tell | None = None) -> campaign.CaseReport:
+def run(case: Case, tell: Tell | None = None) -> CaseReport:
     """Run a case of any clients."""
     if case.backup_service:
         with TemporaryDirectory(prefix="kvctl-simulate-") as folder:
-            return run_mixed(case, ScheduledTools(Path(folder)), tell)
-    if case.load.speaks == MIXED:
-        return run_mixed(case, SimTools(), tell)
-    return campaign.run(case, SimSessions, tell)
+            return run_case(case, ScheduledTools(Path(folder)), tell)
+    return run_case(case, SimTools(scripts=case.mixed), tell)
 
 
 def run_one(seed: int, wanted: Wanted) -> Verdict:

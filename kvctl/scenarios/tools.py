@@ -1,7 +1,7 @@
 """The product's own conversions, backups, restores and scripts, on a simulated cluster.
 
 Promises: only sockets and clocks are replaced. Every decision is made by the code that real commands
-run. Never: judges: `kvnode/sim/mixed` does.
+run. Never: judges: `kvnode/sim/workloads` does.
 """
 
 from __future__ import annotations
@@ -40,7 +40,8 @@ from kvnode.protocol.backup.restores import BackupEntry
 from kvnode.protocol.backup.snapshots import OpenSnapshot
 from kvnode.protocol.requests import ClientReply, ClientRequest, ClusterReport, Failed, Get, Put
 from kvnode.protocol.types import NodeId
-from kvnode.sim.mixed.clients import TIMEOUT_MS, Kept, TimedBackup
+from kvnode.sim.workloads.history import Kept, TimedBackup
+from kvnode.sim.workloads.shared.clients import TIMEOUT_MS
 from kvnode.sim.world import clients as history
 from kvnode.sim.world.clock import Tenths
 from kvnode.sim.world.world import World
@@ -138,18 +139,18 @@ def _interpreter() -> Interpreter:
 
 
 class SimTools:
-    """The `Tools` of the mixed workload. Each backup but the first is incremental."""
+    """The `Tools` of a simulated run. Each backup but the first is incremental."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, scripts: bool = True) -> None:
         self._chain: BackupChain | None = None
-        # Loaded before a run changes limits: the texts of its errors are made on import.
-        self._lua = _interpreter()
+        if scripts:
+            _interpreter()  # before a run changes limits: the texts of its errors are made on import
 
     def library(self, world: World) -> SimSessions:
         return SimSessions(world)
 
     def evaluate(self, job: ScriptJob) -> ScriptResult:
-        return self._lua.evaluate(job, lambda *_: True)
+        return _interpreter().evaluate(job, lambda *_: True)
 
     def convert(
         self, world: World, db: int, key: bytes, keep: str | None

@@ -10,7 +10,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from kvctl.output import Json, escape, key_fields
-from kvnode.sim.cases.campaign import CaseReport
+from kvnode.sim.cases.report import CaseReport
 from kvnode.sim.judge.check import DIVERGED, LOST, RESURRECTED, Judgement, Violation
 
 TOLD_MAX = 10

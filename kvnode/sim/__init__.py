@@ -5,11 +5,13 @@ One seed is one history, in any process. So a run that failed once can be run ag
 The nodes are the real ones: nothing in here stands in for the core. There is no real clock, and
 nothing depends on the order of a set.
 
-    world    a cluster in memory. `World(seed)` starts nodes, sends requests, breaks things, lets time pass
-    cases    what is done to a cluster: random cases from a seed, and written ones (`kvctl scenario`)
-    mixed    one workload in which all features meet on the same keys
-    judge    whether what clients saw and disks hold keeps every promise; it also judges real clusters
+    runner.py   runs a case. Read this first
+    presets.py  draws a case from a seed
+    workloads   the clients, operators and checks that a case can combine
+    cases       the schedule of a run as data: operations, faults and changes of the ring
+    world       a cluster in memory. `World(seed)` starts nodes, sends requests, breaks things, lets time pass
+    judge       whether what clients saw and disks hold keeps every promise; it also judges real clusters
 
-`world` and `cases` may use `judge`, and `cases` may use `world`. The stories to read first are in
+Each uses only those below it. The stories to read first are in
 `tests/sim/requests/test_stories.py`.
 """

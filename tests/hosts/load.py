@@ -15,9 +15,9 @@ from random import Random
 from kvctl import Client
 from kvctl.scenarios.ending import look, quiet
 from kvctl.scenarios.live import LiveGround
-from kvnode.sim.cases.campaign import Clients, Ending, conclude, read_registers
 from kvnode.sim.cases.case import AN_OWNER, ANY_NODE, Case, Load, plan
 from kvnode.sim.judge.check import Violation
+from kvnode.sim.workloads.native import Clients, Ending, conclude, read_registers
 
 LONGEST_MS, CONVERGES_S = 300_000, 90.0
 

@@ -19,7 +19,8 @@ from pathlib import Path
 import pytest
 
 from kvctl import AsyncClient, Client, Conflict, KvError, NotFound, Unavailable
-from kvnode.sim.judge.linear import ANY, FOREVER, RegisterOp, linearizable
+from kvnode.sim.judge.linear import ANY, RegisterOp, linearizable
+from kvnode.sim.judge.search import FOREVER
 from tests.conftest import Kvctl
 from tools.live.procs import Cluster
 from tools.live.watching import until

@@ -12,8 +12,9 @@ from collections.abc import Callable
 
 from bench.seeds import CONTENDED
 from kvctl.scenarios import simulating
-from kvnode.sim.cases.profiles import PROFILES, draw
+from kvnode.sim.cases.profiles import PROFILES
 from kvnode.sim.judge.check import Violation
+from kvnode.sim.presets import draw
 from tests.harness.sim import short_registers as registers
 from tests.harness.sim import short_seeds as workload
 

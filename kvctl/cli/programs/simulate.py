@@ -26,11 +26,10 @@ if TYPE_CHECKING:
 
 SEEDS_MAX = 1_000_000
 MINUTES_MAX, NODES_MAX, RATE_MAX = 24 * 60, 64, 10_000
-CLIENTS = ("native", "redis", "transactions", "dynamodb", "groups", "mixed")
+LONG_RUNS = ("native", "redis")
 MINUTES, RATE = 10, 20
-DENSE = ("transactions", "dynamodb", "groups", "mixed")
 DENSE_SECONDS, DENSE_RATE = 4, 32
-"""The clients whose runs are short and dense, and their defaults."""
+"""The defaults of all other clients, whose runs are short and dense."""
 
 
 def register(app: typer.Typer) -> None:
@@ -58,7 +57,10 @@ def simulate(
     ] = None,
     clients: Annotated[
         str,
-        typer.Option(metavar="C", help="native, redis, transactions, dynamodb, groups or mixed."),
+        typer.Option(
+            metavar="C",
+            help="native, redis, transactions, dynamodb, groups, mixed, any, or a list: redis,backups.",
+        ),
     ] = "native",
     rate: Annotated[
         int | None,
@@ -99,7 +101,7 @@ def simulate(
         seconds=_seconds(seconds, minutes, clients),
         profile=_word("profile", profile, PROFILES),
         mode=_mode(mode, clients),
-        clients=_word("clients", clients, CLIENTS),
+        clients=_clients(clients),
         rate=_rate(rate, clients),
         reshape=reshape,
         placement=_word("placement", placement, PLACEMENTS),
@@ -127,8 +129,8 @@ def _conclude(ctl: Ctl, verdicts: list[Verdict], clients: str) -> None:
         ctl.show(_view(verdicts, clients))
     if clients != "native" and len(verdicts) > 1:
         ctl.note(_in_all(verdicts))
-    if clients == "mixed":
-        ctl.note(_pairs(verdicts))
+    if pairs := _pairs(verdicts, clients):
+        ctl.note(pairs)
     for verdict in [verdict for verdict in verdicts if not verdict.passed][:20]:
         ctl.note(verdict.explain())
 
@@ -221,15 +223,18 @@ def _in_all(verdicts: list[Verdict]) -> str:
     )
 
 
-def _pairs(verdicts: list[Verdict]) -> str:
+def _pairs(verdicts: list[Verdict], clients: str) -> str:
     """Which features have met on one key, and which have not."""
-    from kvnode.sim.mixed.features import PAIRS
+    from kvnode.sim.presets import SOLO, possible_pairs
 
-    met = [pair for pair in PAIRS if any(pair in verdict.report.pairs for verdict in verdicts)]
+    if clients in SOLO:
+        return ""
+    pairs = possible_pairs(clients)
+    met = [pair for pair in pairs if any(pair in verdict.report.pairs for verdict in verdicts)]
     text = (
-        f"{len(met)} of {len(PAIRS)} pairs of features met on one key: {', '.join(met) or 'none'}"
+        f"{len(met)} of {len(pairs)} pairs of features met on one key: {', '.join(met) or 'none'}"
     )
-    missing = ", ".join(pair for pair in PAIRS if pair not in met)
+    missing = ", ".join(pair for pair in pairs if pair not in met)
     return f"{text}. Never met: {missing}" if missing else text
 
 
@@ -246,8 +251,21 @@ def _seeds(text: str) -> range:
     return range(first, last + 1)
 
 
+def _clients(text: str) -> str:
+    from kvnode.sim.presets import candidates
+    from kvnode.sim.workloads.registry import CHANCES
+
+    try:
+        candidates(text)
+    except KeyError as error:
+        raise Usage(
+            f"--clients must be mixed, any, or one or more of {', '.join(CHANCES)}; not {error}"
+        ) from error
+    return text
+
+
 def _mode(mode: str | None, clients: str) -> str:
-    if clients not in CLIENTS[1:]:
+    if _clients(clients) == "native":
         return _word("mode", "eventual" if mode is None else mode, tuple(MODES))
     if mode not in (None, "strong"):
         raise Usage(f"--clients {clients} name no mode: leave --mode out")
@@ -256,7 +274,7 @@ def _mode(mode: str | None, clients: str) -> str:
 
 def _seconds(seconds: int | None, minutes: int | None, clients: str) -> int | None:
     if seconds is None:
-        return DENSE_SECONDS if clients in DENSE and minutes is None else None
+        return DENSE_SECONDS if clients not in LONG_RUNS and minutes is None else None
     if minutes is not None:
         raise Usage("--minutes and --seconds both say how long a run is: give one of them")
     return _within("seconds", seconds, MINUTES_MAX * 60)
@@ -264,7 +282,7 @@ def _seconds(seconds: int | None, minutes: int | None, clients: str) -> int | No
 
 def _rate(rate: int | None, clients: str) -> int:
     if rate is None:
-        return DENSE_RATE if clients in DENSE else RATE
+        return DENSE_RATE if clients not in LONG_RUNS else RATE
     return _within("rate", rate, RATE_MAX)
 
 

@@ -1,4 +1,4 @@
-"""The breaker carries out the faults of a case in a simulated world, and mends each at its end.
+"""The kinds of faults (`FAULTS`), and the breaker, which injects those of a case into a simulated world.
 
 Promises: overlapping faults of one kind end one by one; `mend` undoes all that are left; only
 faults that found something to break are counted. Never: decides anything: the case did.
@@ -9,18 +9,16 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TypeAlias
+from typing import NamedTuple
 
 from kvnode.protocol.types import Address, NodeId
-from kvnode.sim.cases.case import BAD_DISKS, LINKS, PROCESS, PlannedFault
+from kvnode.sim.cases.case import BAD_DISKS, LINKS, PROCESS, SHARES, PlannedFault
 from kvnode.sim.world.clock import START, tenths
 from kvnode.sim.world.disk import SimDisk
 from kvnode.sim.world.machine import WAKES_WITHIN
 from kvnode.sim.world.network import CLEAR, Weather
 from kvnode.sim.world.world import World
 
-Act: TypeAlias = Callable[[PlannedFault], bool]
-"""Begins a fault. Returns whether there was anything to break."""
 QUICK_COMMIT = SimDisk.COMMIT
 
 
@@ -33,20 +31,12 @@ class Breaker:
         self._active: dict[int, PlannedFault] = {}
         self.counts: Counter[str] = Counter()
         """How often each kind of fault was carried out."""
-        self._begins: dict[str, Act] = {
-            "kill": self._kill,
-            "stop": self._stop,
-            "wipe": self._wipe,
-            "pause": self._pause,
-            "fail-fsync": self._fail,
-            "full-disk": self._fill,
-        }
         for place, fault in enumerate(faults):
             world.timeline.at(START + tenths(fault.at_ms), self._begin, place, fault)
 
     def _begin(self, place: int, fault: PlannedFault) -> None:
-        begin = self._begins.get(fault.kind)
-        if self._over or (begin is not None and not begin(fault)):
+        begin = FAULTS[fault.kind].begin
+        if self._over or (begin is not None and not begin(self, fault)):
             return
         self.counts[fault.kind] += 1
         self._active[place] = fault
@@ -57,19 +47,14 @@ class Breaker:
         if self._over:
             return
         fault = self._active.pop(place)
-        match fault.kind:
-            case "kill" | "stop" | "wipe" | "pause":
-                for name in fault.nodes:
-                    self._rise(name)
-            case "fail-fsync" | "full-disk":
-                for name in fault.nodes:
-                    if not any(
-                        f.kind in BAD_DISKS and name in f.nodes for f in self._active.values()
-                    ):
-                        self._world.disk(name).mend()
-                    self._rise(name)
-            case _:
-                self._add_up(fault)
+        self._add_up(fault)
+        if fault.kind not in (*PROCESS, *BAD_DISKS):
+            return
+        for name in fault.nodes:
+            kinds = {other.kind for other in self._active.values() if name in other.nodes}
+            if fault.kind in BAD_DISKS and kinds.isdisjoint(BAD_DISKS):
+                self._world.disk(name).mend()
+            self._rise(name)
 
     def mend(self) -> None:
         """End all faults, and begin no more."""
@@ -87,22 +72,22 @@ class Breaker:
 
     # ---- machines --------------------------------------------------------------------------
 
-    def _kill(self, fault: PlannedFault) -> bool:
+    def kill(self, fault: PlannedFault) -> bool:
         up = [name for name in fault.nodes if self._world.node(name).up]
         self._world.crash(*up)
         return bool(up)
 
-    def _stop(self, fault: PlannedFault) -> bool:
+    def stop(self, fault: PlannedFault) -> bool:
         """A stop may take longer than its fault. The machine then starts again at once."""
         told = [self._world.node(name).terminate(partial(self._rise, name)) for name in fault.nodes]
         return any(told)
 
-    def _wipe(self, fault: PlannedFault) -> bool:
+    def wipe(self, fault: PlannedFault) -> bool:
         for name in fault.nodes:
             self._world.wipe(name)
         return True
 
-    def _pause(self, fault: PlannedFault) -> bool:
+    def pause(self, fault: PlannedFault) -> bool:
         stood = False
         for name in fault.nodes:
             node = self._world.node(name)
@@ -145,7 +130,7 @@ class Breaker:
                 self._world.partition(fault.nodes, fault.others, one_way=fault.one_way)
         weather: dict[tuple[Address, Address], Weather] = {}
         for fault in self._active.values():
-            if fault.kind in LINKS and fault.kind != "partition":
+            if FAULTS[fault.kind].worsens:
                 for name in fault.nodes:
                     for peer in fault.others or [
                         other for other in self._world.nodes if other != name
@@ -154,29 +139,51 @@ class Breaker:
                         weather[link] = _worse(weather.get(link, CLEAR), fault)
         network.weather = weather
 
-    def _fail(self, fault: PlannedFault) -> bool:
+    def fail(self, fault: PlannedFault) -> bool:
         for name in fault.nodes:
             self._world.disk(name).fail_next_commit()
         return True
 
-    def _fill(self, fault: PlannedFault) -> bool:
+    def fill(self, fault: PlannedFault) -> bool:
         for name in fault.nodes:
             self._world.disk(name).fill()
         return True
 
 
 def _worse(weather: Weather, fault: PlannedFault) -> Weather:
-    match fault.kind:
-        case "delay":
-            if weather.delay >= tenths(fault.amount):
-                return weather
-            return weather._replace(delay=tenths(fault.amount), jitter=tenths(fault.jitter))
-        case "drop":
-            return weather._replace(loss=max(weather.loss, fault.amount))
-        case "duplicate":
-            return weather._replace(duplication=max(weather.duplication, fault.amount))
-        case "reorder":
-            return weather._replace(overtaken=max(weather.overtaken, fault.amount))
-        case _:
-            assert fault.kind == "corrupt"
-            return weather._replace(corruption=max(weather.corruption, fault.amount))
+    field = FAULTS[fault.kind].worsens
+    if fault.kind in SHARES:
+        return weather._replace(**{field: max(getattr(weather, field), fault.amount)})
+    if weather.delay >= tenths(fault.amount):
+        return weather
+    return weather._replace(delay=tenths(fault.amount), jitter=tenths(fault.jitter))
+
+
+class FaultKind(NamedTuple):
+    """How one kind of fault is injected, and drawn."""
+
+    begin: Callable[[Breaker, PlannedFault], bool] | None = None
+    """What happens at its beginning. It returns whether there was anything to break."""
+    worsens: str = ""
+    """The field of a link's `Weather` that it raises while it lasts."""
+    amounts: tuple[int, ...] = ()
+    profiles: tuple[str, ...] = ("rough", "hostile")
+    """Those that draw it at random times."""
+
+
+FAULTS = {
+    "kill": FaultKind(Breaker.kill),
+    "stop": FaultKind(Breaker.stop),
+    "wipe": FaultKind(Breaker.wipe, profiles=()),
+    "pause": FaultKind(Breaker.pause),
+    "partition": FaultKind(),
+    "delay": FaultKind(worsens="delay", amounts=(20, 200, 1_000)),
+    "drop": FaultKind(worsens="loss", amounts=(5, 30)),
+    "duplicate": FaultKind(worsens="duplication", amounts=(10, 50)),
+    "reorder": FaultKind(worsens="overtaken", amounts=(10, 50)),
+    "corrupt": FaultKind(worsens="corruption", amounts=(2, 20)),
+    "slow-disk": FaultKind(amounts=(20, 100, 500)),
+    "skew": FaultKind(amounts=(-3_600_000, -5_000, -200, 200, 5_000, 3_600_000)),
+    "fail-fsync": FaultKind(Breaker.fail, profiles=("hostile",)),
+    "full-disk": FaultKind(Breaker.fill, profiles=("hostile",)),
+}

@@ -29,6 +29,7 @@ CALM_OUTCOMES = {
     "answered": "a Redis command has its result",
     "watched": "a watched key has changed",
     "restoring": "the cluster is being restored",
+    "over_limit": "it is beyond one of the seed's tiny limits",
     "ok": "a DynamoDB call has its result",
     "retries": "its SDK has sent it again; only the last attempt counts",
     "stale": "it has read one copy",
@@ -42,9 +43,8 @@ def failed_calls(calls: Iterable[Call]) -> Iterator[Violation]:
     for call in calls:
         request, reply = call.ask, call.result
         if isinstance(reply, Failed):
-            conditional = isinstance(request, Put) and request.condition
             if reply.cause in (causes.CLIENT_CLOSED, causes.RESTORE_UNFINISHED) or (
-                conditional and reply.error == Error.CONFLICT
+                call.conditional and reply.error == Error.CONFLICT
             ):
                 continue
         elif reply is not None:

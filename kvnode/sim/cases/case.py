@@ -1,11 +1,12 @@
 """A case: everything that a run does, as data: who asks for what and when, and what breaks when.
 
 Promises: a case is drawn from a seed once, and is plain values from then on. So it can be cut down
-and run again. Never: depends on what happens in the run: that is for `campaign.py`.
+and run again. Never: depends on what happens in the run: that is for `runner.py`.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from enum import Enum
 from random import Random
 
@@ -18,8 +19,8 @@ from kvnode.protocol.ring import SPREAD
 from kvnode.protocol.types import ALL, DEFAULT, NodeId
 
 ANY_NODE, AN_OWNER, EITHER = "any", "owner", "either"
-NATIVE, REDIS, TRANSACTIONS, MIXED = "native", "redis", "transactions", "mixed"
-DYNAMODB, GROUPS = "dynamodb", "groups"
+NATIVE, SHARED, DYNAMODB, GROUPS, CACHE = "native", "shared", "dynamodb", "groups", "cache"
+"""The workloads on which the settings of a cluster depend."""
 
 
 class PlannedFault(Struct, frozen=True, kw_only=True):
@@ -101,6 +102,8 @@ class PlannedOp(Struct, frozen=True, kw_only=True):
     """A random number that chooses the node, among those that seem up."""
     commands: tuple[tuple[bytes, ...], ...] = ()
     """What a Redis client sends in one packet."""
+    workload: str = ""
+    """The workload that performs it; empty for the first one of its case."""
 
 
 class Load(Struct, frozen=True, kw_only=True):
@@ -123,9 +126,6 @@ class Load(Struct, frozen=True, kw_only=True):
     via: str = ANY_NODE
     """`any`: operations go to a node drawn by their number. `owner`: they go where the client
     library sends them, which also retries. `either`: half of them go each way."""
-    speaks: str = NATIVE
-    """The clients: `native`, `redis` on single keys, Redis clients with `transactions`, `dynamodb`, or
-    `mixed` ones that name no mode."""
 
 
 class Reshape(Struct, frozen=True, kw_only=True):
@@ -153,6 +153,8 @@ class Case(Struct, frozen=True, kw_only=True):
     lasts_ms: int
     ops: tuple[PlannedOp, ...]
     faults: tuple[PlannedFault, ...]
+    workloads: tuple[str, ...] = (NATIVE,)
+    """Those that take part (`workloads/registry.py`)."""
     repair_interval_ms: int = Settings().repair_interval_ms
     changes: tuple[Reshape, ...] = ()
     reaps: bool = False
@@ -164,14 +166,16 @@ class Case(Struct, frozen=True, kw_only=True):
     size_limits: tuple[tuple[str, int], ...] = ()
     """The limits that are tiny while clients work (`limits.py`)."""
     backup_service: bool = False
-    """Whether the backups of the mixed workload are those of a schedule."""
+    """Whether backups are those of a schedule."""
     charges: bool = False
     """Whether turns take time (`world/costs.py`)."""
     script_ms: int = 0
     """The processor time of the crowd's scripts. Those of other clients may take less."""
     crowd: int = 0
-    """How many further clients come at once (`mixed/crowd.py`)."""
+    """How many further clients come at once (`workloads/crowd.py`)."""
     request_memory_bytes: int = Settings().request_memory_bytes
+    one_invocation_id: bool = False
+    """Whether all calls of DynamoDB clients have the same id."""
     placement: str = SPREAD
     """That of the first ring."""
 
@@ -179,6 +183,31 @@ class Case(Struct, frozen=True, kw_only=True):
     def calm(self) -> bool:
         """Whether nothing breaks, stops or moves, so that the claims of `calm.py` hold."""
         return not (self.faults or self.changes or self.few_write_ids)
+
+    @property
+    def mixed(self) -> bool:
+        """Whether its workloads meet on shared keys. Otherwise it has only one."""
+        return SHARED in self.workloads
+
+    @property
+    def upgrades(self) -> bool:
+        """Whether some nodes speak the oldest member protocol, which has no consumer groups."""
+        return self.seed % 8 in (1, 7) and GROUPS not in self.workloads
+
+    @property
+    def restore_stage_ms(self) -> int:
+        """The planned time at which the stage of the restore begins."""
+        return self.lasts_ms + 10_000
+
+    def ops_of(self, workload: str) -> list[PlannedOp]:
+        """The operations of one workload."""
+        return [op for op in self.ops if (op.workload or self.workloads[0]) == workload]
+
+    def plus(self, ops: Iterable[PlannedOp] = (), faults: Iterable[PlannedFault] = ()) -> Case:
+        """The case with further operations, which get the next numbers, and further faults."""
+        numbered = (replace(op, number=number) for number, op in enumerate(ops, len(self.ops)))
+        by_time = sorted((*self.faults, *faults), key=lambda fault: fault.at_ms)
+        return replace(self, ops=(*self.ops, *numbered), faults=tuple(by_time))
 
     def routes(self, op: PlannedOp) -> bool:
         """Whether the client library chooses the node for this operation."""

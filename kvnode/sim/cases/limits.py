@@ -15,7 +15,6 @@ from typing import Self
 from msgspec.structs import force_setattr
 
 from kvnode import config
-from kvnode.sim.cases.tables import in_force
 from kvnode.sim.world.costs import SCALE
 from kvnode.sim.world.world import World
 
@@ -102,6 +101,17 @@ class WatchedLimit(int):
 
     def __ge__(self, size: int) -> bool:
         return not self < size
+
+
+@contextmanager
+def in_force(limits: Mapping[str, int]) -> Iterator[None]:
+    """Change some limits of all simulated nodes."""
+    usual = {name: getattr(config, name) for name in limits}
+    vars(config).update(limits)
+    try:
+        yield
+    finally:
+        vars(config).update(usual)
 
 
 @contextmanager

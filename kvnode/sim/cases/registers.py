@@ -3,7 +3,7 @@
 Promises: it works for simulated and for real clusters. A history that takes too long to judge does
 not pass, and the verdict says so. An operation whose client was told nothing may or may not have
 been done.
-Never: searches for an order itself: `judge/linear.py` does.
+Never: searches for an order itself: `judge/search.py` does.
 """
 
 from __future__ import annotations
@@ -15,8 +15,9 @@ from msgspec.structs import replace
 from kvnode.protocol.authors import Name
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Written
 from kvnode.protocol.types import STRONG
-from kvnode.sim.judge.check import Judgement, Violation
-from kvnode.sim.judge.linear import FOREVER, RegisterOp, linearizable
+from kvnode.sim.judge.check import NOTHING_WRITTEN, Judgement, Violation
+from kvnode.sim.judge.linear import RegisterOp, linearizable
+from kvnode.sim.judge.search import FOREVER
 from kvnode.sim.world.clients import Call
 
 TOLD_MAX = 40
@@ -92,7 +93,7 @@ def histories(calls: Iterable[Call]) -> dict[bytes, list[RegisterOp]]:
     return dict(sorted(found.items()))
 
 
-def judge_registers(calls: Sequence[Call]) -> Judgement:
+def judge_registers(calls: Sequence[Call], *, needs_writes: bool = True) -> Judgement:
     """The verdict on a whole run in mode `strong`."""
     violations, unjudged = [], []
     registers = histories(calls)
@@ -106,8 +107,8 @@ def judge_registers(calls: Sequence[Call]) -> Judgement:
             violations.append(Violation("linearizable", key, _told(ops)))
     puts = [call for call in calls if isinstance(call.ask, Put)]
     acknowledged = sum(isinstance(call.result, Written) for call in puts)
-    if puts and not acknowledged:
-        unjudged.append("no write was acknowledged: there was nothing to keep")
+    if needs_writes and puts and not acknowledged:
+        unjudged.append(NOTHING_WRITTEN)
     refused = sum(isinstance(c.result, Failed) and not c.result.maybe_applied for c in calls)
     unknown = sum(not op.sure for ops in registers.values() for op in ops)
     return Judgement(
@@ -117,9 +118,6 @@ def judge_registers(calls: Sequence[Call]) -> Judgement:
         acknowledged=acknowledged,
         indeterminate=unknown,
         failed=refused,
-        lost=0,
-        stale_reads=0,
-        max_siblings=0,
         linearizable=None if unjudged else not violations,
         registers=len(registers),
         shortest=min(map(len, registers.values()), default=0),

@@ -139,12 +139,14 @@ Places = dict[NodeId, list[Record]]
 class Watch:
     """Watches that every acknowledged write is in enough places, while everything goes on."""
 
-    def __init__(self, world: World, *, lost: int = 0) -> None:
+    def __init__(self, world: World, *, lost: int = 0, prefix: bytes = b"") -> None:
         """`lost` is how many copies of a write may be gone for good, because a disk was wiped or a
-        node replaced.
+        node replaced. Only the keys with this `prefix` are watched.
         """
         self._world = world
         self._lost = lost
+        self._prefix = prefix
+        self.stopped = False
         # An older write may be covered by a tombstone that has been reaped itself.
         self._forgotten = tenths(world.settings.grace_ms * 4 // 5)
         self._looked = self._asked = 0
@@ -191,6 +193,8 @@ class Watch:
         """
         world = self._world
         calls = world.clients.calls
+        if self.stopped:
+            return
         if world.ring is not self._ring:
             self._ring, self._owners = world.ring, {}
         puts = (call.ask for call in calls[self._asked :] if isinstance(call.ask, Put))
@@ -200,7 +204,11 @@ class Watch:
             if not call.done():
                 break
             self._looked += 1
-            if isinstance(call.result, Written) and call.ask.rid == call.result.rid:
+            if (
+                isinstance(call.result, Written)
+                and call.written_key.startswith(self._prefix)
+                and call.ask.rid == call.result.rid
+            ):
                 self._acked.setdefault(call.written_key, []).append(call)
                 self._fine.pop(call.written_key, None)
                 self._saw(call.written_key, (call.written,))

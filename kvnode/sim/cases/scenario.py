@@ -34,6 +34,7 @@ from kvnode import config
 from kvnode.config.tomlfile import TomlError, convert, parse_toml
 from kvnode.protocol.faults import problem_of, time_problem
 from kvnode.protocol.types import MODES
+from kvnode.sim.cases.breaker import FAULTS
 from kvnode.sim.cases.case import (
     AN_OWNER,
     ANY_NODE,
@@ -55,7 +56,7 @@ _FAULT = re.compile(r"\s*\[\[\s*fault\s*\]\]")
 _TIME = re.compile(r"(?=.)(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9})s)?(?:(\d{1,9})ms)?")
 _UNITS = (3_600_000, 60_000, 1_000, 1)
 _WORDS = ("kind", "mode", "via", "node", "peer", "from", "to")
-AMOUNTS = ("delay", *SHARES, "slow-disk", "skew")
+AMOUNTS = tuple(name for name, kind in FAULTS.items() if kind.amounts)
 NODES_MAX, SECONDS_MAX, OPS_MAX, FAULTS_MAX = 64, 86_400, 5_000_000, 100_000
 
 
@@ -68,7 +69,7 @@ class ScenarioWrong(Exception):
         """Place of the fault that is wrong, if it is a fault."""
 
 
-class Workload(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class WorkloadTable(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """`[workload]`: see `Load` in `case.py`."""
 
     keys: int = 20
@@ -148,7 +149,7 @@ class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     quiet: int = 3
     """How many of those seconds, at the end, are without new faults."""
     repair_interval: str = "60s"
-    workload: Workload = Workload()
+    workload: WorkloadTable = WorkloadTable()
     fault: tuple[Break, ...] = ()
     change: tuple[WantedChange, ...] = ()
     expect: Expect = Expect()

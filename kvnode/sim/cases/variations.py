@@ -12,7 +12,7 @@ from random import Random
 from msgspec.structs import replace
 
 from kvnode.config import Settings
-from kvnode.sim.cases.case import MIXED, Case, Kind, PlannedFault, PlannedOp
+from kvnode.sim.cases.case import DYNAMODB, NATIVE, Case, Kind, PlannedFault, PlannedOp
 from kvnode.sim.cases.limits import draw_limits, scaled_bounds
 from kvnode.sim.world.clock import derive, tenths
 from kvnode.sim.world.world import World
@@ -21,7 +21,6 @@ COPIES = (1, 2, 3, 3, 3, 3, 4, 5)
 IDLE_MS = {"seconds": 1_000, "minutes": 60_000, "hours": 3_600_000, "days": 86_400_000}
 IDLE_EACH, LEAVES_EACH = 8, 30
 """One operation in so many follows an idle time, and during or after one its client leaves."""
-LEFT = "the client has left"
 
 SHORT_GRACE = Settings(write_deadline_ms=2_000, grace_ms=4_200, repair_interval_ms=2_000)
 SHORT_BALLOTS = {"BALLOT_LIFE_MS": 2_000, "BALLOTS_DEAD_MS": 4_000}
@@ -82,19 +81,19 @@ def vary(case: Case, *, faults: bool) -> Case:
     """A case with the variations of its seed."""
     rng = derive(case.seed, "variations")
     # The checker of versions follows each tombstone to the end of a run.
-    reaps = not rng.randrange(4) and case.load.mode == "strong"
+    has_versions = case.mixed and NATIVE in case.workloads
+    reaps = not rng.randrange(4) and case.load.mode == "strong" and not has_versions
     few_write_ids = not rng.randrange(3) and faults and case.load.mode == "strong"
-    hostile_mix = faults and case.load.speaks == MIXED
+    hostile_mix = faults and case.mixed
     stops = [_stop(rng, case) for _ in range(rng.randrange(3) * hostile_mix)]
-    if few_write_ids and case.load.speaks != MIXED:
+    if few_write_ids and not case.mixed:
         case = _with_hot_keys(rng, case)
-    if case.load.speaks == MIXED:
+    if case.mixed:
         case = _with_sizes(derive(case.seed, "sizes"), case)
         case = replace(case, backup_service=not derive(case.seed, "service").randrange(3))
     return replace(
-        case,
+        case.plus(faults=stops),
         ops=tuple(_with_habits(rng, op) for op in case.ops),
-        faults=tuple(sorted((*case.faults, *stops), key=lambda fault: fault.at_ms)),
         reaps=reaps,
         few_write_ids=few_write_ids,
         eager_hedges=not derive(case.seed, "hedges").randrange(3),
@@ -106,7 +105,10 @@ def _with_sizes(rng: Random, case: Case) -> Case:
     """A third of the cases has tiny limits, in a sixth turns take time, and a sixth has a crowd."""
     match rng.randrange(6):
         case 0 | 1:
-            return replace(case, size_limits=draw_limits(rng))
+            limits = dict(draw_limits(rng))
+            if DYNAMODB in case.workloads:  # tables rely on the least value of this setting
+                limits.pop("max_transaction_bytes", None)
+            return replace(case, size_limits=tuple(limits.items()))
         case 2:
             return replace(case, charges=True)
         case 3:
@@ -176,7 +178,7 @@ def begin_habits(world: World, client: bytes, op: PlannedOp) -> None:
         world.native.age(client, op.idle_ms)
     if op.leaves_after_ms:
         world.happened["clients that left"] += 1
-        world.timeline.after(tenths(op.leaves_after_ms), world.native.leave, client, LEFT)
+        world.timeline.after(tenths(op.leaves_after_ms), world.native.leave, client)
 
 
 def happened(world: World, case: Case) -> dict[str, int]:

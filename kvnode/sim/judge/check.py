@@ -31,6 +31,7 @@ from kvnode.sim.judge.story import KeyStory, Replicas, merged
 TEXTS_MAX = 20
 """Violations reported for one claim and key. A broken store breaks a claim everywhere, and to list
 all would take quadratic time."""
+NOTHING_WRITTEN = "no write was acknowledged, so there is nothing to check"
 LOST, RESURRECTED, DIVERGED = (
     {"no_lost_write"},
     {"deletes_stay", "deletes_are_seen", "overwritten_stays"},
@@ -49,20 +50,20 @@ class Violation(NamedTuple):
 class Judgement(Struct, frozen=True, kw_only=True):
     """The verdict on a history."""
 
-    violations: list[Violation]
-    unjudged: list[str]
+    violations: list[Violation] = []
+    unjudged: list[str] = []
     """What could not be judged, and why. Such a history does not pass."""
-    operations: int
-    acknowledged: int
+    operations: int = 0
+    acknowledged: int = 0
     """Writes that were acknowledged."""
-    indeterminate: int
+    indeterminate: int = 0
     """Writes of which nobody can say whether they were done."""
-    failed: int
+    failed: int = 0
     """Writes that were refused and never done, and reads without an answer."""
-    lost: int
+    lost: int = 0
     """Acknowledged writes that are gone and should not be."""
-    stale_reads: int
-    max_siblings: int
+    stale_reads: int = 0
+    max_siblings: int = 0
     linearizable: bool | None = None
     """The verdict on mode `strong`; None where it was not judged."""
     registers: int = 0
@@ -74,6 +75,27 @@ class Judgement(Struct, frozen=True, kw_only=True):
     def passed(self) -> bool:
         """Whether every promise was kept, and every one was judged."""
         return not self.violations and not self.unjudged and self.linearizable is not False
+
+
+def combined(parts: Sequence[Judgement]) -> Judgement:
+    """The verdict on several histories together."""
+    unjudged = [text for part in parts for text in part.unjudged]
+    ordered = [part.linearizable for part in parts if part.linearizable is not None]
+    undecided = all(ordered) and (unjudged or not ordered)
+    return Judgement(
+        violations=[violation for part in parts for violation in part.violations],
+        unjudged=unjudged,
+        operations=sum(part.operations for part in parts),
+        acknowledged=sum(part.acknowledged for part in parts),
+        indeterminate=sum(part.indeterminate for part in parts),
+        failed=sum(part.failed for part in parts),
+        lost=sum(part.lost for part in parts),
+        stale_reads=sum(part.stale_reads for part in parts),
+        max_siblings=max((part.max_siblings for part in parts), default=0),
+        linearizable=None if undecided else all(ordered),
+        registers=sum(part.registers for part in parts),
+        shortest=min((part.shortest for part in parts if part.registers), default=0),
+    )
 
 
 def check(
@@ -105,7 +127,7 @@ def judge(
     disks_lost: bool = False,
     asked: int = 0,
     silent: int = 0,
-    linearizable: bool | None = None,
+    needs_writes: bool = True,
 ) -> Judgement:
     """The verdict on a whole run.
 
@@ -125,8 +147,8 @@ def judge(
         siblings = max(siblings, *(_live(op.shown) for op in story.reads), 0)
     writes = [op for op in history if not op.reads]
     acknowledged = sum(op.outcome is Fate.OK for op in writes)
-    if writes and not acknowledged:
-        unjudged.append("no write was acknowledged: there was nothing to keep")
+    if needs_writes and writes and not acknowledged:
+        unjudged.append(NOTHING_WRITTEN)
     return Judgement(
         violations=found,
         unjudged=unjudged,
@@ -137,7 +159,6 @@ def judge(
         lost=lost,
         stale_reads=stale,
         max_siblings=siblings,
-        linearizable=linearizable,
     )
 
 

@@ -8,10 +8,11 @@ A unit is a command, a MULTI, a script, or one call of a script under `pcall`.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from typing import Any, NamedTuple, TypeAlias
 
 from kvnode.sim.judge.redis import MAYBE_DONE, ErrorReply, Words
+from kvnode.sim.judge.search import FOREVER, Interval, Model, Search
 
 Collections: TypeAlias = dict[bytes, tuple[bytes, ...]]
 """Key -> its elements; those of a set, a hash or a sorted set in byte order. A field is its own value,
@@ -42,22 +43,14 @@ class AtomicUnit(NamedTuple):
 
 def first_unexplained(units: Sequence[AtomicUnit]) -> AtomicUnit | None:
     """The first unit whose replies Redis would not give after those before it."""
-    states: list[tuple[Collections, list[AtomicUnit]]] = [({}, [])]
-    for unit in units:
-        if unit.unknown and any(words[0] not in READS for words in unit.commands):
-            states = [(store, [*pending, unit]) for store, pending in states]
-        elif isinstance(unit.replies, list):
-            before = [later for state in states for later in _with_pending(*state)]
-            states = []
-            for store, pending in before:
-                after, replies = _apply(unit, store)
-                if len(replies) != len(unit.replies) or (after, pending) in states:
-                    continue
-                if all(map(_agrees, unit.commands, replies, unit.replies)):
-                    states.append((after, pending))
-            if not states:
-                return unit
-    return None
+    history = [
+        Interval(
+            op=unit, invoked=at, ended=FOREVER if unit.unknown else at, answered=not unit.unknown
+        )
+        for at, unit in enumerate(units)
+        if unit.unknown or isinstance(unit.replies, list)
+    ]
+    return Search(history, CollectionsModel()).unexplained()
 
 
 def writes_behind_refusals(pipeline: Sequence[AtomicUnit]) -> Iterator[AtomicUnit]:
@@ -71,19 +64,22 @@ def writes_behind_refusals(pipeline: Sequence[AtomicUnit]) -> Iterator[AtomicUni
             yield unit
 
 
-def _with_pending(
-    store: Collections, pending: list[AtomicUnit]
-) -> Iterator[tuple[Collections, list[AtomicUnit]]]:
-    yield store, pending
-    for unit in pending:
-        others = [other for other in pending if other is not unit]
-        yield from _with_pending(_apply(unit, store)[0], others)
+class CollectionsModel(Model[AtomicUnit, Collections]):
+    """The small Redis of collections."""
 
+    def __init__(self) -> None:
+        self.initial = {}
 
-def _apply(unit: AtomicUnit, before: Collections) -> tuple[Collections, list[Any]]:
-    store = dict(before)
-    replies = [(_read if words[0] in READS else _write)(words, store) for words in unit.commands]
-    return {key: elements for key, elements in store.items() if elements}, replies
+    def apply(self, op: AtomicUnit, state: Collections) -> Collections | None:
+        store = dict(state)
+        replies = [(_read if words[0] in READS else _write)(words, store) for words in op.commands]
+        fits = op.unknown or (
+            len(replies) == len(op.replies) and all(map(_agrees, op.commands, replies, op.replies))
+        )
+        return {key: elements for key, elements in store.items() if elements} if fits else None
+
+    def fingerprint(self, state: Collections) -> Hashable:
+        return frozenset(state.items())
 
 
 def _agrees(words: Words, expected: Any, reply: Any) -> bool:

@@ -3,10 +3,10 @@
 Promises: it knows the commands below as Redis documents them. Never: uses `kvnode/core/functions`:
 a mistake there would be made twice, and pass.
 
-A command outside of MULTI is a transaction of one command. A value with a time to live may vanish
-at any moment: when it does is judged for single keys, by `orders.py`. Here `PXAT` names the earliest time
-of the history at which it may. Of two such values, no transaction finds the earlier one alive and the
-later one expired.
+A command outside of MULTI is a transaction of one command. A value of `SET ... PX` may vanish at any
+moment, and one of `EXPIRE` within its window (`redis.py`). Here `PXAT` names the earliest time of the
+history at which it may. Of two such values, no transaction finds the earlier one alive and the later
+one expired.
 """
 
 from __future__ import annotations
@@ -15,9 +15,24 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 
 from msgspec import Struct
+from msgspec.structs import replace
 
+from kvnode.protocol import causes
 from kvnode.sim.judge.history import Fate
-from kvnode.sim.judge.redis import MAYBE_DONE, NO_REPLY, NOT_DONE, ErrorReply, Words
+from kvnode.sim.judge.redis import (
+    MAYBE_DONE,
+    NEVER,
+    NO_NUMBER,
+    NO_REPLY,
+    NOT_DONE,
+    TTL_UNITS,
+    ErrorReply,
+    Window,
+    Words,
+    WrongClock,
+    window_of,
+)
+from kvnode.sim.judge.search import FOREVER
 
 Reply: TypeAlias = "bytes | int | ErrorReply | list[Reply] | None"
 
@@ -27,17 +42,15 @@ FORGET = b"FORGET"
 ENDED = b"\0"
 """Before a key, in a store: the value that has expired under that key."""
 NO_SUCH_KEY = ErrorReply("ERR no such key")
-ANSWERS = ("no such key", "mode", "not an integer")
-"""An error with these words says something of a value, and is judged as an answer."""
 
 
 class Value(NamedTuple):
     """What a key holds."""
 
     data: bytes
-    expires: bool = False
-    earliest: int = 0
-    """The earliest time at which it may expire; 0 if that is not known."""
+    ends: Window = NEVER
+    due: int = 0
+    """The time of its `PXAT`; 0 if that is not known."""
 
 
 Store: TypeAlias = dict[bytes, Value]
@@ -58,6 +71,8 @@ class Transaction(Struct, frozen=True, kw_only=True, eq=False):
     """The transaction before it in the same packet."""
     one_time: bool = True
     """Whether the expiry of all its keys is judged at one time."""
+    ends: Window = NEVER
+    """For EXPIRE: when the time ends that it sets."""
     lingers: bool = True
     """Whether, with an unknown outcome, it may still take effect after its end."""
 
@@ -93,13 +108,22 @@ class Transaction(Struct, frozen=True, kw_only=True, eq=False):
         return earlier
 
 
+def with_window(transaction: Transaction, clocks: Sequence[WrongClock]) -> Transaction:
+    """An EXPIRE with the window in which its time ends. Any other transaction stays as it is."""
+    words = transaction.commands[0]
+    if words[0] not in TTL_UNITS:
+        return transaction
+    ended = transaction.ended if transaction.fate is Fate.OK else FOREVER
+    return replace(transaction, ends=window_of(words, transaction.invoked, ended, clocks))
+
+
 def is_answer(reply: Reply) -> bool:
     """Whether a reply says that its command was carried out. An error that nobody expects does, and
     then fits no order.
     """
     if not isinstance(reply, ErrorReply):
         return True
-    if reply.text.startswith("ERR") and any(words in reply.text for words in ANSWERS):
+    if reply in (NO_SUCH_KEY, NO_NUMBER) or causes.EVENTUAL_KEY.appears_in(reply.text):
         return True
     return not reply.text.startswith((*MAYBE_DONE, *NOT_DONE, "EXECABORT"))
 
@@ -108,6 +132,10 @@ def replay(transaction: Transaction, before: Store) -> Store | None:
     """The store after a transaction. None if its client would have been told something else."""
     if any(_data(before, key) != data for key, data in transaction.watched.items()):
         return None
+    for key, value in before.items():
+        overdue = value.ends[1] < transaction.invoked and transaction.one_time
+        if overdue and any(key in words for words in transaction.commands):
+            return None
     store = dict(before)
     if ended := [key for key in store if key.startswith(ENDED)]:
         if transaction.one_time and _sees_two_times(transaction, store):
@@ -118,15 +146,15 @@ def replay(transaction: Transaction, before: Store) -> Store | None:
         for key in ended:
             if key.removeprefix(ENDED) in written:
                 del store[key]
-    replies = [execute(words, store) for words in transaction.commands]
+    replies = [execute(words, store, transaction.ends) for words in transaction.commands]
     return None if transaction.fate is Fate.OK and replies != transaction.told else store
 
 
 def expired(store: Store, key: bytes) -> Store:
     """The store after the value of a key has expired."""
     rest = {other: value for other, value in store.items() if other != key}
-    if earliest := store[key].earliest:
-        rest[ENDED + key] = Value(b"", earliest=earliest)
+    if due := store[key].due:
+        rest[ENDED + key] = Value(b"", due=due)
     return rest
 
 
@@ -134,11 +162,11 @@ def _sees_two_times(transaction: Transaction, store: Store) -> bool:
     """Whether a transaction reads one key as expired, and another that is due no later as alive."""
     reading = (words for words in transaction.commands if words[0] not in (b"SET", b"MSET", FORGET))
     keys = [word for words in reading for word in words[1:]]
-    latest = max((store[ENDED + key].earliest for key in keys if ENDED + key in store), default=0)
-    return any(0 < store[key].earliest <= latest for key in keys if key in store)
+    latest = max((store[ENDED + key].due for key in keys if ENDED + key in store), default=0)
+    return any(0 < store[key].due <= latest for key in keys if key in store)
 
 
-def execute(words: Words, store: Store) -> Reply:
+def execute(words: Words, store: Store, ends: Window = NEVER) -> Reply:
     """Carry out one command on a store, and return its reply."""
     match words:
         case (b"GET", key):
@@ -152,10 +180,10 @@ def execute(words: Words, store: Store) -> Reply:
         case (b"GETDEL", key):
             return store.pop(key).data if key in store else None
         case (b"SET", key, data) | (b"SET", key, data, b"PX", _):
-            store[key] = Value(data, expires=b"PX" in words[3:])
+            store[key] = Value(data, (0, FOREVER) if words[3:] else NEVER)
             return b"OK"
         case (b"SET", key, data, b"PXAT", earliest):
-            store[key] = Value(data, expires=True, earliest=int(earliest))
+            store[key] = Value(data, (int(earliest), FOREVER), int(earliest))
             return b"OK"
         case (b"SET", key, data, b"NX", *options):
             return None if key in store else execute((b"SET", key, data, *options), store)
@@ -171,13 +199,26 @@ def execute(words: Words, store: Store) -> Reply:
             old = store.get(key, Value(b""))
             store[key] = old._replace(data=old.data + more)
             return len(store[key].data)
+        case (b"EXPIRE" | b"PEXPIRE", key, _):
+            if key in store:
+                store[key] = Value(store[key].data, ends)
+            return int(key in store)
+        case (b"INCR", key):
+            return execute((b"INCRBY", key, b"1"), store)
         case (b"INCRBY", key, amount):
             old = store.get(key, Value(b"0"))
+            if not is_number(old.data):
+                return NO_NUMBER
             store[key] = old._replace(data=b"%d" % (int(old.data) + int(amount)))
             return int(store[key].data)
         case (b"RENAME" | b"RENAMENX" | b"COPY", _, _, *_):
             return _copy(words, store)
     raise ValueError(f"the checker does not know {words}")
+
+
+def is_number(data: bytes) -> bool:
+    """Whether INCR accepts this value."""
+    return data.removeprefix(b"-").isdigit()
 
 
 def _copy(words: Sequence[bytes], store: Store) -> Reply:

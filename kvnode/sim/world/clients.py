@@ -38,6 +38,7 @@ from kvnode.protocol.messages import (
     Written,
 )
 from kvnode.protocol.notifications import KeysChanged
+from kvnode.protocol.redis.databases import context_key, stored_key
 from kvnode.protocol.types import QUORUM, STRONG, Address, NodeId, Past, Record, decode_record
 from kvnode.sim.judge.history import Dot, Fate, Op, dot_of
 from kvnode.sim.judge.linear import ANY
@@ -140,7 +141,14 @@ class Call:
         else:
             saw = frozenset(map(dot_of, self.record))
             past = join(self.record)
-        return Context(encode_context(self._key, past).encode(), saw)
+        key = context_key(stored_key(self.ask.db, self._key))
+        return Context(encode_context(key, past).encode(), saw)
+
+    @property
+    def conditional(self) -> bool:
+        """Whether it is a put with a condition. Without a mode, a context is one on a strong key."""
+        put = self.ask
+        return isinstance(put, Put) and bool(put.condition or (put.follow and put.context))
 
     @property
     def written_key(self) -> bytes:

@@ -2,7 +2,7 @@
 
 Promises: both kinds are asked in the same words, and their answers end up in the same kind of
 history.
-Never: decides what is asked for: the case does, by way of `cases/campaign.py`.
+Never: decides what is asked for: the case does, by way of `workloads/native.py`.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class NativeClients(Asking, Protocol):
         """Let a client go on with connections that it has not used for so long."""
         ...
 
-    def leave(self, client: bytes, why: str) -> None:
+    def leave(self, client: bytes) -> None:
         """Close a client, whatever it waits for. A new one makes its further calls."""
         ...
 

@@ -48,6 +48,10 @@ SETTLES_WITHIN_MS = 120_000
 LOOKS_EACH_MS = 10
 
 
+class NoProgress(AssertionError):
+    """The cluster has not done in time what it must do by itself."""
+
+
 @lru_cache(maxsize=64)
 def ring_of(nodes: int, n: int, q: int, racks: int = 0, placement: str = SPREAD) -> Ring:
     """The founding ring of nodes n1, n2, ..., each on its own host."""
@@ -240,10 +244,18 @@ class World(Ground):
         end = self.timeline.now + tenths(within_ms)
         while not true():
             due = self.timeline.next_at
-            assert due is not None and due <= end, (
-                f"seed {self.seed}: it never came true in {within_ms} ms"
-            )
+            if due is None or due > end:
+                raise NoProgress(f"seed {self.seed}: a condition was not met within {within_ms} ms")
             self.timeline.step()
+
+    def poll(self, true: Callable[[], object], each_ms: float, within_ms: float = 60_000) -> bool:
+        """Let time pass in steps until this is true. Returns whether it has become true in time."""
+        end = self.timeline.now + tenths(within_ms)
+        while not true():
+            if self.timeline.now >= end:
+                return False
+            self.run(each_ms)
+        return True
 
     def wait(self, call: Call) -> Call:
         """Let time pass until an operation is over."""
@@ -252,10 +264,8 @@ class World(Ground):
 
     def settle(self) -> None:
         """Let time pass until nothing is under way any more. Paused machines must be resumed first."""
-        end = self.timeline.now + tenths(SETTLES_WITHIN_MS)
-        while not self.quiet:
-            assert self.timeline.now < end, f"seed {self.seed}: never quiet"
-            self.run(LOOKS_EACH_MS)
+        if not self.poll(lambda: self.quiet, LOOKS_EACH_MS, SETTLES_WITHIN_MS):
+            raise NoProgress(f"seed {self.seed}: the cluster does not become idle")
 
     @property
     def quiet(self) -> bool:
@@ -422,12 +432,12 @@ class World(Ground):
         """Let time pass until the cluster has converged, is well, and has nothing under way. Fails
         if that takes too long.
         """
-        end = self.timeline.now + tenths(within_ms)
-        while not (self.quiet and self.converged and self.well):
-            assert self.timeline.now < end, (
-                f"seed {self.seed}: {self.hinted} hints left, converged {self.converged}"
+        each_ms = 5 * LOOKS_EACH_MS  # to compare all trees takes long
+        if not self.poll(lambda: self.quiet and self.converged and self.well, each_ms, within_ms):
+            raise NoProgress(
+                f"seed {self.seed}: the cluster has not recovered within {within_ms} ms: "
+                f"{self.hinted} hints are left, and replicas {'agree' if self.converged else 'differ'}"
             )
-            self.run(5 * LOOKS_EACH_MS)  # to compare all trees takes long
 
     def final(self) -> dict[bytes, dict[str, Record]]:
         """Key -> `replicas`, for every key on any disk."""

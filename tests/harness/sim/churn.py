@@ -14,8 +14,8 @@ from kvnode.protocol.authors import Author
 from kvnode.protocol.messages import Got, Written
 from kvnode.protocol.types import time_to_wall
 from kvnode.sim.cases.breaker import Breaker
-from kvnode.sim.cases.profiles import draw
 from kvnode.sim.cases.reshaping import Operators
+from kvnode.sim.presets import draw
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.clock import derive, tenths
 from kvnode.sim.world.world import World

@@ -31,8 +31,8 @@ def parse(text: str) -> Case:
     """The case that `text_of` has written."""
     fields = tomllib.loads(text)
     for op in fields["ops"]:
-        op["key"] = op["key"].encode()
-        op["commands"] = [line.encode().split(b" ") for line in op.get("commands", ())]
+        op["key"] = op["key"].encode("latin-1")
+        op["commands"] = [line.encode("latin-1").split(b" ") for line in op.get("commands", ())]
     return msgspec.convert(fields, Case)
 
 
@@ -58,7 +58,7 @@ def _toml(value: object) -> str:
         case tuple():
             return "[" + ", ".join(map(_toml, value)) + "]"
         case bytes():
-            return json.dumps(value.decode())
+            return json.dumps(value.decode("latin-1"))
         case Enum():
             return json.dumps(value.value)
     return json.dumps(value)

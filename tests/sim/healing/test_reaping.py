@@ -18,12 +18,12 @@ import pytest
 from kvctl.scenarios.simulating import run
 from kvnode import config
 from kvnode.config import Settings
-from kvnode.sim.cases import campaign
+from kvnode.sim import runner
 from kvnode.sim.cases.case import Case, Load, plan
-from kvnode.sim.cases.profiles import draw
 from kvnode.sim.judge import check
 from kvnode.sim.judge.claims import Buried
 from kvnode.sim.judge.story import KeyStory
+from kvnode.sim.presets import draw
 from kvnode.sim.world.clock import derive
 from kvnode.sim.world.world import World
 from tests.harness.cases import later
@@ -84,7 +84,7 @@ def test_no_seed_undoes_a_delete_that_was_reaped(
         worlds.append(self)
 
     monkeypatch.setattr(World, "__init__", remember)
-    monkeypatch.setattr(campaign, "Settings", HASTY)
+    monkeypatch.setattr(runner, "Settings", HASTY)
     monkeypatch.setattr(config, "CLOCK_AHEAD_MAX_MS", 10_000)  # else a grave takes minutes more
     monkeypatch.setitem(check.CLAIMS, "no_lost_write", no_lost_write)
     report = run(case_of(seed, profile))

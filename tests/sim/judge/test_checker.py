@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from kvnode.protocol.authors import Name
 from kvnode.protocol.types import Past, Record, Version
-from kvnode.sim.judge.check import CLAIMS, IN_THE_END, check, judge
+from kvnode.sim.judge.check import CLAIMS, IN_THE_END, Judgement, check, judge
 from kvnode.sim.judge.history import Dot, Fate, Op
 from kvnode.sim.judge.story import KeyStory
 
@@ -251,7 +251,7 @@ def test_what_could_not_be_judged_is_no_pass() -> None:
     ops, final = CLEAN["a write and a read of it"]
     assert not judge(ops, final, {}).passed
     assert not judge([unsure(1)], held(), {KEY: ()}).passed
-    assert not judge(ops, final, {KEY: final[KEY]["n1"]}, linearizable=False).passed
+    assert not Judgement(linearizable=False).passed
     assert judge(ops, final, {KEY: final[KEY]["n1"]}, linearizable=True).passed
     assert judge(ops, final, {KEY: final[KEY]["n1"]}).linearizable is None
 

@@ -10,7 +10,8 @@ from itertools import permutations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvnode.sim.judge.linear import ANY, FOREVER, RegisterOp, linearizable, step
+from kvnode.sim.judge.linear import ANY, RegisterOp, linearizable, step
+from kvnode.sim.judge.search import FOREVER
 from tests.harness.cases import many
 
 

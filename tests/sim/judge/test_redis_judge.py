@@ -9,27 +9,21 @@ import pytest
 from msgspec.structs import replace
 
 from kvnode.sim.cases.case import PlannedFault
-from kvnode.sim.cases.redis import judge_commands
 from kvnode.sim.judge.history import Fate
-from kvnode.sim.judge.orders import unexplained
-from kvnode.sim.judge.redis import (
-    NEVER,
-    NO_REPLY,
-    SECOND,
-    ErrorReply,
-    RedisOp,
-    Told,
-    Window,
-    carry_out,
-)
+from kvnode.sim.judge.redis import NEVER, NO_REPLY, SECOND, ErrorReply, Told
+from kvnode.sim.judge.serial import unserializable
+from kvnode.sim.judge.transactions import Store, Transaction, execute, with_window
+from kvnode.sim.workloads.history import single, told_of
+from kvnode.sim.workloads.redis import judge_commands
 from kvnode.sim.world.clock import START
 from tests.harness.cases import many
 
 
-def history(story: str) -> list[RedisOp]:
+def history(story: str) -> dict[bytes, list[Transaction]]:
     """Commands with their replies, one each second. `&` joins those of one packet."""
     ops = []
     for second, packet in enumerate(story.split(", ")):
+        previous = None
         for command in packet.split(" & "):
             asked, reply = command.split(" > ")
             name, *args = asked.encode().split()
@@ -39,10 +33,12 @@ def history(story: str) -> list[RedisOp]:
             if reply.startswith("-"):
                 told = ErrorReply(reply[1:])
             at = START + second * SECOND
-            ops.append(
-                RedisOp(client="c", words=(name, b"k", *args), told=told, invoked=at, ended=at + 50)
+            words = name, b"k", *args
+            previous = replace(
+                single("c", words, told_of(words, told), at, at + 50), follows=previous
             )
-    return ops
+            ops.append(previous)
+    return {b"k": ops}
 
 
 LIES = {
@@ -93,43 +89,37 @@ def test_what_is_not_judged_does_not_pass() -> None:
     assert not judge_commands(history("INCR > -CLUSTERDOWN")).passed
 
 
-def any_order(left: list[RedisOp], value: bytes | None = None, ends: Window = NEVER) -> bool:
+def any_order(left: list[Transaction], store: Store) -> bool:
     """Try every order, without any of the judge's short cuts."""
     sure = [op for op in left if op.fate is Fate.OK]
     if not sure:
         return True
-    now = min(op.ended for op in sure)
+    now, ends = min(op.ended for op in sure), store[b"k"].ends if store else NEVER
     for op in left:
-        told, after, until = carry_out(op, value, ends)
-        first = next((other for other in sure if other.client == op.client), None)
-        fits = op.fate is Fate.UNKNOWN or (op is first and told == op.told)
-        rest = [other for other in left if other is not op]
-        if fits and op.invoked <= min(now, ends[1]) and any_order(rest, after, until):
+        after = dict(store)
+        fits = [execute(op.commands[0], after, op.ends)] == op.told or op.fate is Fate.UNKNOWN
+        due = op.invoked <= min(now, ends[1]) and op.requires not in left
+        if fits and due and any_order([other for other in left if other is not op], after):
             return True
-    return ends[0] <= now and any_order(left)
+    return ends[0] <= now and any_order(left, {})
 
 
-def small_history(rng: Random) -> list[RedisOp]:
+def small_history(rng: Random) -> list[Transaction]:
     """Seven commands that were carried out roughly at their times; some of them were lost."""
     add = rng.choice(("INCR k", "APPEND k {}"))
     lines = (add, add, "GET k", "GET k", "SET k {}", "SET k {} NX", "GETDEL k", "EXPIRE k 1")
-    ops: list[RedisOp] = []
-    value: bytes | None = None
+    ops: list[Transaction] = []
+    store: Store = {}
     for i in range(7):
         at = (i + rng.randint(0, 2)) * SECOND
         ended, sure = at + rng.randint(0, 3) * SECOND, rng.randrange(3) > 0
-        op = RedisOp(
-            client=rng.choice("abc"),
-            words=tuple(rng.choice(lines).format(i + 1).encode().split()),
-            told=NO_REPLY,
-            invoked=at,
-            ended=ended,
-            ends=(at + SECOND, ended + SECOND if sure else NEVER[1]),
-        )
-        told, after, _ = carry_out(op, value, NEVER)
-        value = rng.choice((*[after] * 4, value, None))
-        ops.append(replace(op, told=told) if sure else op)
-    return sorted(ops, key=lambda op: op.invoked)
+        words, after = tuple(rng.choice(lines).format(i + 1).encode().split()), dict(store)
+        reply = execute(words, after)
+        store = rng.choice((*[after] * 4, store, {}))
+        op = with_window(single("c", words, [reply] if sure else NO_REPLY, at, ended), ())
+        pipelined = ops and ops[-1].fate is Fate.OK and not rng.randrange(3)
+        ops.append(replace(op, follows=ops[-1]) if pipelined else op)
+    return ops
 
 
 def test_the_judge_agrees_with_trying_every_order() -> None:
@@ -137,7 +127,7 @@ def test_the_judge_agrees_with_trying_every_order() -> None:
     found: Counter[bool] = Counter()
     for seed in range(many(1_000, 10_000)):
         ops = small_history(Random(seed))
-        right = any_order(ops)
-        assert (unexplained(ops) is None) == right, f"seed {seed}"
+        right = any_order(ops, {})
+        assert (unserializable(ops) is None) == right, f"seed {seed}"
         found[right] += 1
     assert min(found[True], found[False]) > found.total() // 5

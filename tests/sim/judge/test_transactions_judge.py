@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from kvnode.sim.cases.transactions import judge_transactions
 from kvnode.sim.judge.cycles import anomaly
 from kvnode.sim.judge.redis import NO_REPLY, ErrorReply
 from kvnode.sim.judge.serial import unserializable
 from kvnode.sim.judge.transactions import NO_SUCH_KEY, Store, Transaction, execute
+from kvnode.sim.workloads.transactions import judge_transactions
 
 OK = b"OK"
 UNSURE, TRYAGAIN = ErrorReply("UNSURE who knows"), ErrorReply("TRYAGAIN nothing was done")

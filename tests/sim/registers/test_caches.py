@@ -15,7 +15,7 @@ from kvnode.protocol.types import AUTHOR_BIT, DEFAULT, EVENTUAL, STRONG
 from kvnode.sim.cases.variations import SHORT_REAPER_DELAYS
 from kvnode.sim.judge.caches import CacheCall, revivals
 from kvnode.sim.judge.history import Fate
-from kvnode.sim.mixed.cache import cache_bytes
+from kvnode.sim.workloads.cache import cache_bytes
 from kvnode.sim.world.world import World
 from tests.harness.sim.dialogue import ask
 

@@ -10,7 +10,7 @@ from kvnode.core.values.store import FULL
 from kvnode.protocol import causes
 from kvnode.protocol.backup.snapshots import OpenSnapshot, ReadSnapshot
 from kvnode.protocol.redis.pages import GROUPS_PROTOCOL, PAGED_PROTOCOL
-from kvnode.sim.mixed.jobs import await_collection, stored_contents
+from kvnode.sim.workloads.jobs import await_collection, stored_contents
 from kvnode.sim.world.world import World
 from tests.harness.sim.dialogue import ask, send
 from tests.harness.sim.guarding import RARE, world_of

@@ -23,7 +23,7 @@ from kvnode.protocol.redis.kinds import HEAD, LIST, pack_collection
 from kvnode.protocol.redis.pages import HEAD_MARK, PAGED_PROTOCOL
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import DEFAULT, EVENTUAL, STRONG, decode_record
-from kvnode.sim.mixed.jobs import await_collection, stored_contents
+from kvnode.sim.workloads.jobs import await_collection, stored_contents
 from kvnode.sim.world.world import World
 from tests.harness.sim.dialogue import ask, send
 from tests.harness.sim.guarding import RARE, world_of

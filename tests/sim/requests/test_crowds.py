@@ -7,8 +7,7 @@ import pytest
 from kvnode.protocol import causes
 from kvnode.protocol.messages import ChangeKind, Failed
 from kvnode.protocol.notifications import KeysChanged, WatchKeys
-from kvnode.sim.cases.limits import tiny_limits
-from kvnode.sim.cases.tables import in_force
+from kvnode.sim.cases.limits import in_force, tiny_limits
 from kvnode.sim.judge.redis import ErrorReply
 from tests.harness.sim.doors import Client, ask, started
 

@@ -14,7 +14,7 @@ from kvnode.protocol.messages import Error, Get, Put
 from kvnode.protocol.requests import WITH_OTHERS, OtherValue, second_round
 from kvnode.protocol.types import ALL, DEFAULT, EVENTUAL, MODES, QUORUM, STRONG
 from kvnode.sim.cases.calm import failed_calls, stale_values
-from kvnode.sim.cases.tables import in_force
+from kvnode.sim.cases.limits import in_force
 from kvnode.sim.cases.variations import EAGER_HEDGES, FEW_WRITE_IDS
 from kvnode.sim.world.clock import tenths
 from kvnode.sim.world.network import Weather

@@ -8,11 +8,12 @@ from kvctl.cli import run as kvctl
 from kvctl.scenarios.simulating import Wanted, run, run_all
 from kvnode.sim.judge.serial import unserializable
 from kvnode.sim.judge.transactions import Transaction
-from kvnode.sim.mixed.features import PAIRS
-from kvnode.sim.mixed.verdict import UNSURE
+from kvnode.sim.presets import possible_pairs
+from kvnode.sim.workloads.history import UNSURE
 from tests.harness.sim.schedules import stored
 
 SEEDS_MAX = 60
+PAIRS = possible_pairs("mixed")
 
 
 def test_every_pair_of_features_that_can_meet_does_and_nothing_is_lost() -> None:

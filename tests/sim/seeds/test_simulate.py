@@ -18,8 +18,8 @@ from kvctl.scenarios.simulating import Wanted, run, run_all, shrunk
 from kvnode import config
 from kvnode.core.state.outbox import Outbox
 from kvnode.sim.cases.case import KINDS, Case
-from kvnode.sim.cases.profiles import draw
 from kvnode.sim.cases.shrink import numbers, shrink, spans
+from kvnode.sim.presets import draw
 from tests.harness.cases import later, many, some
 from tests.harness.sim.plants import a_write_is_made_again
 
@@ -96,7 +96,7 @@ def test_the_profiles_differ_as_they_say() -> None:
 def test_a_seed_is_one_run_in_any_process() -> None:
     """Same seed, other process, other hash seed: the same trace."""
     script = (
-        "from kvnode.sim.cases.profiles import draw; from kvctl.scenarios.simulating import run;"
+        "from kvnode.sim.presets import draw; from kvctl.scenarios.simulating import run;"
         "print(run(draw(5, 'hostile', minutes=1)).trace_hash)"
     )
     told = {

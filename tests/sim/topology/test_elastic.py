@@ -22,8 +22,8 @@ from kvnode.protocol.messages import (
     Written,
 )
 from kvnode.protocol.types import NodeId
-from kvnode.sim.cases.profiles import draw
 from kvnode.sim.cases.reshaping import Watch
+from kvnode.sim.presets import draw
 from kvnode.sim.world.world import World
 from tests.harness.cases import later
 from tests.harness.events import says

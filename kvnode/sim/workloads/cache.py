@@ -1,4 +1,4 @@
-"""The cache of the mixed workload: a database so small that most of its values are evicted.
+"""The cache: a database so small that most of its values are evicted.
 
 Promises: no two writes have one value, and some exceed `max_pair_bytes`. Never: takes part in a seed
 whose nodes speak an older protocol.
@@ -6,7 +6,6 @@ whose nodes speak an older protocol.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
@@ -15,16 +14,14 @@ from kvnode.protocol import causes
 from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.redis.databases import split_key, stored_key
 from kvnode.protocol.types import NodeId
-from kvnode.sim.cases.campaign import HEALS_WITHIN_MS, upgrades
-from kvnode.sim.cases.case import Case
+from kvnode.sim.cases.case import CACHE, Case
 from kvnode.sim.judge.caches import CacheCall, revivals
-from kvnode.sim.judge.check import Violation
 from kvnode.sim.judge.redis import ErrorReply, Words
-from kvnode.sim.mixed.clients import MixedClients, serves_memcached
-from kvnode.sim.mixed.declarations import CacheOperator
-from kvnode.sim.mixed.listeners import STEP_MS, fate_of, node_for
-from kvnode.sim.mixed.plan import CACHE_DATABASE
-from kvnode.sim.world.clock import derive, tenths
+from kvnode.sim.workloads.base import STEP_MS, RunContext, Workload, fate_of
+from kvnode.sim.workloads.declarations import CacheOperator
+from kvnode.sim.workloads.shared.clients import serves_memcached
+from kvnode.sim.workloads.shared.plan import CACHE_DATABASE
+from kvnode.sim.world.clock import tenths
 from kvnode.sim.world.costs import SCALE
 from kvnode.sim.world.door import GuestWire
 from kvnode.sim.world.world import World
@@ -46,13 +43,20 @@ def cache_bytes(world: World, node: str, db: int) -> int:
     return sum(len(key) + len(register) for key, register in rows if split_key(key)[0] == db)
 
 
-class CacheClients:
-    """The Redis and memcached clients that use the cache in the first act, and its operator."""
+class CacheClients(Workload):
+    """The Redis and memcached clients that use the cache in the first stage, and its operator."""
 
-    def __init__(self, world: World, case: Case, clients: MixedClients) -> None:
-        self._world = world
-        self._clients = clients
-        self._rng = rng = derive(case.seed, "cache")
+    name = CACHE
+    chance = 0.6
+    joins_restore = True
+
+    @classmethod
+    def limits(cls, case: Case) -> Mapping[str, int]:
+        return LIMITS
+
+    def __init__(self, run: RunContext) -> None:
+        super().__init__(run)
+        world, case, rng = self.world, self.case, self.rng
         self._operator = CacheOperator(world, memcached=serves_memcached(case))
         self._calls: dict[bytes, list[CacheCall]] = {}
         prefix = rng.choice((b"stock", b"{stock}"))
@@ -62,37 +66,23 @@ class CacheClients:
         self._shrunk = SCALE if case.charges else 1
         """Clients keep their real sizes where a byte stands for many: they would overload the nodes."""
         self._values = 0
-        self._open = 0
-        if upgrades(case):
+        if case.upgrades:
             world.charge_turns(charged=case.charges)
             return
         declared_ms = rng.choice((0, rng.randrange(case.lasts_ms // 4)))
         first_budget = LARGE_BUDGET if case.charges else rng.choice(BUDGETS)
-        self._after(declared_ms, self._operator.declare, first_budget)
+        self.after(declared_ms, self._operator.declare, first_budget)
         for _ in range(1 + case.lasts_ms // RESIZE_EACH_MS):
             at_ms = rng.uniform(case.lasts_ms / 4, case.lasts_ms)
-            self._after(at_ms, self._operator.declare, rng.choice(BUDGETS))
+            self.after(at_ms, self._operator.declare, rng.choice(BUDGETS))
         for _ in range(case.lasts_ms // COMMAND_EACH_MS):
-            self._after(rng.uniform(0, case.lasts_ms), self._act)
+            self.after(rng.uniform(0, case.lasts_ms), self._act)
         if case.charges:
-            self._after(0, self._stock, stock)
-
-    def _after(self, ms: float, act: Callable[..., None], *args: object) -> None:
-        def begin() -> None:
-            self._open -= 1
-            act(*args)
-
-        self._open += 1
-        self._world.timeline.after(tenths(ms), begin)
-
-    @property
-    def done(self) -> bool:
-        """Whether every command is over."""
-        return not self._open
+            self.after(0, self._stock, stock)
 
     def _stock(self, keys: list[bytes]) -> None:
         """Write what a cache gathers over a long time. Turns take time once that is done."""
-        world, waiting = self._world, set(keys)
+        world, waiting = self.world, set(keys)
 
         def on_stored(key: bytes) -> None:
             waiting.remove(key)
@@ -101,15 +91,15 @@ class CacheClients:
 
         for key in keys:
             value = self._value(STOCK_BYTES)
-            node = node_for(world, self._rng.randrange(60))
+            node = self.any_node()
             if node is not None:
-                wire = self._clients.connect(node, CACHE_DATABASE)
+                wire = self.run.connect(node, CACHE_DATABASE)
                 self._send(wire, (b"SET", key, value), {key: value}, partial(on_stored, key))
 
     def _act(self) -> None:
-        if node := node_for(self._world, self._rng.randrange(60)):
-            if self._has_memcached(node) and self._rng.randrange(2):
-                self._memcached(node, self._rng.choices(MEMCACHED, (12, 8, 2, 1))[0])
+        if node := self.any_node():
+            if self._has_memcached(node) and self.rng.randrange(2):
+                self._memcached(node, self.rng.choices(MEMCACHED, (12, 8, 2, 1))[0])
             else:
                 self._redis(node)
 
@@ -118,15 +108,15 @@ class CacheClients:
         if self._operator.budget:
             self._redis(node)
         if self._has_memcached(node):
-            self._memcached(node, self._rng.choice(MEMCACHED))
+            self._memcached(node, self.rng.choice(MEMCACHED))
 
     def _has_memcached(self, node: NodeId) -> bool:
         return self._operator.memcached and self._operator.must_know(node)
 
     def _redis(self, node: NodeId) -> None:
-        first, second = self._rng.sample(KEYS, 2)
-        wire, value = self._clients.connect(node, CACHE_DATABASE), self._value()
-        match self._rng.choices(("set", "mset", "delete", "read"), (9, 3, 1, 6))[0]:
+        first, second = self.rng.sample(KEYS, 2)
+        wire, value = self.run.connect(node, CACHE_DATABASE), self._value()
+        match self.rng.choices(("set", "mset", "delete", "read"), (9, 3, 1, 6))[0]:
             case "set":
                 self._send(wire, (b"SET", first, value), {first: value})
             case "mset":
@@ -135,12 +125,12 @@ class CacheClients:
             case "delete":
                 self._send(wire, (b"DEL", first), {first: None})
             case _:
-                self._send(wire, (b"MGET", *self._rng.sample(KEYS, 5)), {})
+                self._send(wire, (b"MGET", *self.rng.sample(KEYS, 5)), {})
 
     def _memcached(self, node: NodeId, command: bytes) -> None:
-        key, value = self._rng.choice(KEYS), self._value()
-        wire = self._world.node(node).door.connect_memcached()
-        self._world.happened["memcached commands"] += 1
+        key, value = self.rng.choice(KEYS), self._value()
+        wire = self.world.node(node).door.connect_memcached()
+        self.world.happened["memcached commands"] += 1
         match command:
             case b"SET":
                 self._send(wire, (command, key, value), {key: value})
@@ -155,7 +145,7 @@ class CacheClients:
         """A new value. It may exceed `max_pair_bytes` once every owner has to take that."""
         self._values += 1
         sizes = VALUE_BYTES if self._operator.all_must_know else VALUE_BYTES[:-1]
-        return (b"v%d" % self._values).ljust(size or self._rng.choice(sizes) // self._shrunk, b".")
+        return (b"v%d" % self._values).ljust(size or self.rng.choice(sizes) // self._shrunk, b".")
 
     def _send(
         self,
@@ -164,11 +154,11 @@ class CacheClients:
         writes: Mapping[bytes, bytes | None],
         then: Callable[[], None] = lambda: None,
     ) -> None:
-        timeline = self._world.timeline
+        timeline = self.world.timeline
         invoked = timeline.now
 
         def on_reply(reply: Any) -> None:
-            self._open -= 1
+            self.pending -= 1
             too_large = isinstance(reply, ErrorReply) and PAIR_SETTING in reply.text
             assert not too_large, f"a node takes the cache for another database: {reply.text}"
             fate = fate_of(
@@ -181,36 +171,45 @@ class CacheClients:
                 self._calls.setdefault(key, []).append(call)
             then()
 
-        self._open += 1
+        self.pending += 1
         wire.send([words], on_reply)
 
-    def conclude(self, outcomes: Counter[str]) -> list[Violation]:
-        """All is mended. Reads every key, and returns what is wrong with the history or the size."""
-        world = self._world
-        if not self._calls:
-            return []
-        found = self.check_budget()
-        wire = self._clients.connect(world.ring.members[0].id, CACHE_DATABASE)
+    def settle(self) -> None:
+        if not self.run.restored:
+            self._check_budget()
+
+    def finish(self) -> None:
+        if self.case.reaps and not self.run.restored:
+            self.check()  # tombstones have been reaped by now
+
+    def check(self) -> None:
+        """Check the size, and in the first stage the history of every key."""
+        world = self.world
+        self._check_budget()
+        if self.run.restored or not self._calls:
+            return
+        wire = self.run.connect(world.ring.members[0].id, CACHE_DATABASE)
         self._send(wire, (b"MGET", *self._keys), {})
         world.run_until(lambda: self.done)
         for key, calls in self._calls.items():
-            found += [Violation("nothing_revived", key, text) for text in revivals(calls)]
+            for text in revivals(calls):
+                self.fail("nothing_revived", key, text)
             if any(stored_key(0, key) in node.disk.kept_registers for node in world.nodes.values()):
-                found.append(Violation("declarations_hold", key, "it was written to database 0"))
+                self.fail("declarations_hold", key, "it was written to database 0")
         for name in ("evicted", "cache_rows_discarded"):
             nodes = world.nodes.values()
-            outcomes[name] = sum(n.earlier_counters[name] + n.local.counters[name] for n in nodes)
-        return found
+            self.run.outcomes[name] = sum(
+                n.earlier_counters[name] + n.local.counters[name] for n in nodes
+            )
 
-    def check_budget(self) -> list[Violation]:
+    def _check_budget(self) -> None:
         """Wait until the cache is within its last budget on each member."""
-        world = self._world
-        world.run_until(lambda: self._operator.done)
-        patience = world.now_ms + HEALS_WITHIN_MS
-        for member in world.ring.members:
-            while (used := cache_bytes(world, member.id, CACHE_DATABASE)) > self._operator.budget:
-                if world.now_ms > patience:
-                    text = f"{member.id} keeps {used} bytes"
-                    return [Violation("cache_within_budget", b"cache", text)]
-                world.run(STEP_MS)
-        return []
+        world, operator = self.world, self._operator
+
+        def largest() -> int:
+            return max(cache_bytes(world, each.id, CACHE_DATABASE) for each in world.ring.members)
+
+        world.run_until(lambda: operator.done)
+        if not world.poll(lambda: largest() <= operator.budget, STEP_MS):
+            text = f"a node keeps {largest()} bytes; the budget is {operator.budget}"
+            self.fail("cache_within_budget", b"cache", text)

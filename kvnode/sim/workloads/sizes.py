@@ -1,4 +1,4 @@
-"""The clients of the mixed workload whose requests lie on both sides of a seed's tiny limits.
+"""The clients whose requests lie on both sides of a seed's tiny limits.
 
 Promises: each is alone on its keys, and sends one packet at a time, until an outcome is unknown. Its keys
 are read once the limits are lifted. Never: knows a limit: commands and their forms are random.
@@ -17,18 +17,14 @@ from typing import Any
 
 from kvnode.protocol import causes
 from kvnode.protocol.types import NodeId
-from kvnode.sim.cases.campaign import upgrades
-from kvnode.sim.cases.case import Case
 from kvnode.sim.cases.limits import SETTINGS
-from kvnode.sim.cases.workloads import EXEC, MULTI
 from kvnode.sim.judge.check import Violation
 from kvnode.sim.judge.redis import ErrorReply, Words
 from kvnode.sim.judge.refusals import READS, AtomicUnit, first_unexplained, writes_behind_refusals
-from kvnode.sim.mixed.clients import MixedClients
-from kvnode.sim.mixed.listeners import node_for
-from kvnode.sim.mixed.plan import SIZES_DATABASE
+from kvnode.sim.workloads.base import RunContext, Workload, node_for
+from kvnode.sim.workloads.packets import EXEC, MULTI
+from kvnode.sim.workloads.shared.plan import SIZES_DATABASE
 from kvnode.sim.world.clock import derive, tenths
-from kvnode.sim.world.world import World
 
 CLIENT_EACH_MS, PACKETS = 700, 8
 REPEATABLE = frozenset(READS) - {b"SRANDMEMBER"}
@@ -123,10 +119,10 @@ class RandomCommands:
 class SizeClient:
     """One client, and its history."""
 
-    def __init__(self, world: World, case: Case, clients: MixedClients, at_ms: int) -> None:
-        self._world = world
-        self._case = case
-        self._clients = clients
+    def __init__(self, run: RunContext, at_ms: int) -> None:
+        self._run = run
+        self._world = world = run.world
+        self._case = case = run.case
         self._name = b"sizes%d" % at_ms
         self._rng = derive(case.seed, self._name.decode())
         self._commands = RandomCommands(self._rng, self._name, world.settings.max_pair_bytes)
@@ -159,7 +155,7 @@ class SizeClient:
             if len(replies) == len(packet):
                 then(replies)
 
-        self._clients.connect(node, SIZES_DATABASE).send(packet, on_reply, whole=True)
+        self._run.connect(node, SIZES_DATABASE).send(packet, on_reply, whole=True)
 
     def _multi(self, node: NodeId, commands: list[Words]) -> None:
         def on_replies(replies: list[Any]) -> None:
@@ -210,7 +206,7 @@ class SizeClient:
 
     def _awaits_upgrade(self, error: ErrorReply) -> bool:
         """Nobody can publish beside a member of an early release: docs/redis.md "Pub/sub"."""
-        return upgrades(self._case) and causes.NOTIFICATIONS_NEED_UPGRADE.appears_in(error.text)
+        return self._case.upgrades and causes.NOTIFICATIONS_NEED_UPGRADE.appears_in(error.text)
 
     def conclude(self, outcomes: Counter[str]) -> Iterator[Violation]:
         """All is mended, and the limits are lifted. Reads every key, and yields what is wrong."""
@@ -235,10 +231,23 @@ class SizeClient:
             yield Violation(claim, self._name, f"{_line(unit)}. Before it: {before}")
 
 
-def size_clients(world: World, case: Case, clients: MixedClients) -> list[SizeClient]:
+class SizeClients(Workload):
     """The clients of a case; none unless it has tiny limits."""
-    starts = range(0, case.lasts_ms, CLIENT_EACH_MS) if case.size_limits else ()
-    return [SizeClient(world, case, clients, at_ms) for at_ms in starts]
+
+    name = "sizes"
+
+    def __init__(self, run: RunContext) -> None:
+        super().__init__(run)
+        starts = range(0, self.case.lasts_ms, CLIENT_EACH_MS) if self.case.size_limits else ()
+        self._clients = [SizeClient(run, at_ms) for at_ms in starts]
+
+    @property
+    def done(self) -> bool:
+        return all(client.done for client in self._clients)
+
+    def check(self) -> None:
+        for client in self._clients:
+            self.run.violations += client.conclude(self.run.outcomes)
 
 
 def _each_alone(commands: list[Words], replies: list[Any]) -> list[AtomicUnit]:

@@ -16,26 +16,32 @@ tell apart may count as one there: a retry, and the one first attempt that a ret
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterator, Mapping, Sequence
 from random import Random
 from typing import Any
+
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.ranges.majority import value_in
 from kvnode.core.values.consensus import LOCKED
+from kvnode.core.values.store import FULL
 from kvnode.protocol.dynamodb import keys
 from kvnode.protocol.dynamodb.stored import unpack_item, unpack_table
 from kvnode.protocol.dynamodb.values import Attributes
 from kvnode.protocol.messages import Get
 from kvnode.protocol.redis.databases import STORED
 from kvnode.protocol.types import DEFAULT, STRONG, NodeId
-from kvnode.sim.cases.case import Kind, Load, PlannedOp
+from kvnode.sim.cases.case import DYNAMODB, Case, Kind, Load, PlannedOp
+from kvnode.sim.cases.variations import SHORT_BALLOTS
 from kvnode.sim.judge.check import Judgement, Violation
-from kvnode.sim.world.clock import tenths
+from kvnode.sim.workloads.base import SIDE_RATE_MIN, RunContext, Workload
+from kvnode.sim.workloads.features import Feature
+from kvnode.sim.workloads.history import TimedBackup
+from kvnode.sim.workloads.shared.plan import Act
+from kvnode.sim.world.clock import derive, tenths
 from kvnode.sim.world.sdk import IN_DOUBT, RETRIED, SdkCall, SimSdk
-from kvnode.sim.world.world import World
+from kvnode.sim.world.world import NoProgress
 
 TABLE = {"TableName": "bank"}
 TABLE_KEY = keys.table_key("bank")
@@ -68,17 +74,6 @@ TIMEOUT_MS, AGAIN_MS, ENDS_WITHIN_MS = 400, 200, 90_000
 def short_limits(*, calm: bool) -> dict[str, int]:
     """`SHORT_LIMITS`. Where no request may fail, each keeps its usual time."""
     return SHORT_LIMITS | ({"TABLE_REQUEST_MS": config.TABLE_REQUEST_MS} if calm else {})
-
-
-@contextmanager
-def in_force(limits: Mapping[str, int]) -> Iterator[None]:
-    """Change some limits of all simulated nodes."""
-    usual = {name: getattr(config, name) for name in limits}
-    vars(config).update(limits)
-    try:
-        yield
-    finally:
-        vars(config).update(usual)
 
 
 def plan_calls(rng: Random, load: Load, lasts_ms: int) -> tuple[PlannedOp, ...]:
@@ -125,33 +120,49 @@ def _total(items: Sequence[Attributes]) -> int:
     return sum(int(item["n"]["N"]) for item in items if item["pk"]["S"] in ACCOUNTS)
 
 
-class TableClients:
-    """The DynamoDB clients of one run. Their planned times count from now."""
+class TableClients(Workload):
+    """The DynamoDB clients of one run."""
 
-    def __init__(
-        self,
-        world: World,
-        ops: Sequence[PlannedOp],
-        begun: Callable[[list[bytes]], object] | None = None,
-        *,
-        one_id: bool = False,
-        calm: bool = False,
-    ) -> None:
-        """`begun` is called with the keys of the table as each operation begins."""
-        self._world, self._begun = world, begun
-        self._one_id = one_id
-        timeout_ms = ENDS_WITHIN_MS if calm else TIMEOUT_MS
+    name = DYNAMODB
+    chance = 0.125
+    features = (Feature.TABLE,)
+    joins_restore = True
+
+    @classmethod
+    def plan(cls, case: Case) -> Case:
+        """Beside faults and other workloads, some of their calls meet full disks."""
+        case = replace(case, one_invocation_id=case.seed % 3 == 0 and not case.upgrades)
+        if not case.mixed:
+            return cls.with_ops(case, plan_calls, struck_each=2)
+        rng = derive(case.seed, "table")
+        calls = plan_calls(rng, replace(case.load, rate=SIDE_RATE_MIN), case.lasts_ms)
+        if case.faults:
+            case = case.plus(
+                [replace(rng.choice(calls), key=b"g0", condition=Act.FILL, count=FULL)]
+            )
+        return case.plus(replace(call, workload=cls.name) for call in calls)
+
+    @classmethod
+    def limits(cls, case: Case) -> Mapping[str, int]:
+        return short_limits(calm=case.calm) | ({} if case.mixed else SHORT_BALLOTS)
+
+    def __init__(self, run: RunContext) -> None:
+        super().__init__(run)
+        world = self.world
+        self.keys = [TABLE_KEY]
+        self.watched_key = TABLE_KEY
+        self._one_id = self.case.one_invocation_id
+        timeout_ms = ENDS_WITHIN_MS if self.case.calm else TIMEOUT_MS
         self._sdk = SimSdk(world, attempts=5, timeout_ms=timeout_ms, one_id=self._one_id)
         self._tallies: list[SdkCall] = []
         self._writes: dict[int, tuple[SdkCall, dict[str, int]]] = {}
         """Number of a write -> its call, and what it adds to each item."""
         self._reads: list[tuple[SdkCall, Sequence[str]]] = []
         """Each with the items that it must show in their latest version."""
-        self._planned = len(ops)
-        self.outcomes: Counter[str] = Counter()
+        self.pending = len(self.ops)
         self.define()
-        for op in ops:
-            world.timeline.after(tenths(op.at_ms), self._act, op)
+        for number, op in enumerate(self.ops):
+            world.timeline.after(tenths(op.at_ms), self._act, replace(op, number=number))
 
     def define(self) -> None:
         """Create the table, and a little later its index, unless they are there."""
@@ -160,19 +171,14 @@ class TableClients:
         table = _keyed("pk", "sk") | _defined(pk="S", sk="N") | {"BillingMode": "PAY_PER_REQUEST"}
         self._insist("CreateTable", table, 0)
         later = "UpdateTable", added | _defined(colour="S", sk="N"), 1
-        self._world.timeline.after(tenths(100 + self._world.seed % 5 * 100), self._insist, *later)
-
-    @property
-    def done(self) -> bool:
-        """Whether every planned operation is over."""
-        return not self._planned
+        self.world.timeline.after(tenths(100 + self.world.seed % 5 * 100), self._insist, *later)
 
     def _insist(self, operation: str, parameters: dict[str, Any], via: int) -> None:
         """Change the table, however long that takes."""
 
         def again(call: SdkCall) -> None:
             if call.error in (*RETRIED, "ResourceNotFoundException"):
-                self._world.timeline.after(
+                self.world.timeline.after(
                     tenths(AGAIN_MS), self._insist, operation, parameters, via + 1
                 )
 
@@ -180,28 +186,28 @@ class TableClients:
 
     def visit(self, node: NodeId) -> None:
         """Read an item, with a first attempt at this node."""
-        self._planned += 1
+        self.pending += 1
         parameters = TABLE | {"Key": _key("counter"), "ConsistentRead": True}
         call = self._sdk.call("GetItem", parameters, 0, self._ended, first=node)
         self._reads.append((call, ["counter"]))
 
     def _ended(self, call: SdkCall) -> None:
-        self._planned -= 1
-        self.outcomes[call.error.removesuffix("Exception") or "ok"] += 1
-        self.outcomes["retries"] += len(call.errors) - 1
+        self.pending -= 1
+        self.replies[call.error.removesuffix("Exception") or "ok"] += 1
+        self.replies["retries"] += len(call.errors) - 1
 
     def _act(self, op: PlannedOp) -> None:
         (act, source, target), rng = map(bytes.decode, op.commands[0]), Random(op.via)
         colour, strong = {"S": rng.choice(COLOURS)}, {"ConsistentRead": not rng.randrange(3)}
         name = rng.choice(("counter", source))
-        if self._begun:
-            self._begun(list(self._stored()))
+        if self.case.mixed:
+            self.run.meetings.begin(Feature.TABLE, self._stored())
 
         def call(operation: str, parameters: dict[str, Any]) -> SdkCall:
             return self._sdk.call(operation, parameters, op.via, self._ended)
 
         if self._one_id and act in ("get", "note", "audit"):
-            self._planned += 1
+            self.pending += 1
             self._tallies.append(call("UpdateItem", TALLY))
         if act == "add":
             update = _update("counter", 1, op.number, colour if rng.randrange(3) == 0 else None)
@@ -225,7 +231,7 @@ class TableClients:
             gets = [{"Get": TABLE | {"Key": _key(account)}} for account in ACCOUNTS]
             self._reads.append((call("TransactGetItems", {"TransactItems": gets}), ACCOUNTS))
         elif act == "lag":
-            self._world.node(rng.choice(self._world.names)).tables.copies.lag_ms = 300
+            self.world.node(rng.choice(self.world.names)).tables.copies.lag_ms = 300
             call("DescribeTable", TABLE)
         elif act == "query" and rng.randrange(3) == 0:
             self._reads.append(
@@ -245,15 +251,16 @@ class TableClients:
 
     def ask(self, operation: str, **parameters: object) -> dict[str, Any]:
         """The reply to a call once all is mended."""
-        sdk = SimSdk(self._world, attempts=10, timeout_ms=config.BALLOT_LIFE_MS)
+        sdk = SimSdk(self.world, attempts=10, timeout_ms=config.BALLOT_LIFE_MS)
         call = sdk.call(operation, TABLE | parameters)
-        self._world.run_until(lambda: not sdk.waiting, ENDS_WITHIN_MS)
-        assert not call.error, f"{operation} is never answered: {call.reply}"
+        self.world.run_until(lambda: not sdk.waiting, ENDS_WITHIN_MS)
+        if call.error:
+            raise NoProgress(f"after the faults have ended, {operation} gets {call.reply}")
         return call.reply
 
     def _stored(self) -> dict[bytes, bytes]:
         """The values in the database of tables, as the first owners hold them."""
-        world = self._world
+        world = self.world
         return {
             key: value
             for member in world.ring.members
@@ -263,12 +270,15 @@ class TableClients:
             and (value := value_in(register))
         }
 
-    def last_items(self, broken: list[Violation]) -> list[Attributes]:
+    def last_items(self) -> list[Attributes]:
         """Wait for the end of the backfill, and read all items. Checks their entries and their total."""
-        world, end = self._world, self._world.now_ms + ENDS_WITHIN_MS
-        while not ((table := self._stored().get(TABLE_KEY)) and unpack_table(table).filled):
-            assert world.now_ms < end, "the backfill never ends"
-            world.run(AGAIN_MS / 2)
+        world = self.world
+
+        def is_filled() -> bool:
+            return bool((table := self._stored().get(TABLE_KEY)) and unpack_table(table).filled)
+
+        if not world.poll(is_filled, AGAIN_MS / 2, ENDS_WITHIN_MS):
+            raise NoProgress("the backfill of the index does not end")
         for node in world.nodes.values():
             node.tables.copies.lag_ms = 0
         items, after = list[Attributes](), dict[str, Any]()
@@ -284,33 +294,43 @@ class TableClients:
                     rid = world.clients.next_number()
                     world.ask(member.id, Get(rid, key, DEFAULT, STRONG, 0, db=STORED))
         world.converge()
-        broken += audit(self._stored())
+        self.run.violations += audit(self._stored())
         return items
 
-    def read_all(self, client: str, broken: list[Violation]) -> None:
+    def check_backup(self, backup: TimedBackup) -> None:
+        self.run.violations += audit(backup.values)
+
+    def before_restore(self) -> None:
+        self.ask("DeleteTable")
+
+    def settle(self) -> None:
+        if self.run.restored:
+            self._check_restored(self.run.restored.values)
+        else:
+            self._check_calls()
+
+    def _check_calls(self) -> None:
         """Read the table once all is mended, and judge every call by it."""
-        last = self.last_items(broken)
+        last = self.last_items()
         tally = sum(int(item["n"]["N"]) for item in last if item["pk"]["S"] == "tally")
         for claim in dict.fromkeys(_wrong_tally(self._tallies, tally)):
-            broken.append(Violation(claim, b"tally", f"is {tally} after {self._tallies}"))
+            self.fail(claim, b"tally", f"is {tally} after {self._tallies}")
         items = {item["pk"]["S"]: item for item in last if "log" in item}
         logs = {name: _log(items.get(name, {})) for name in ("counter", *ACCOUNTS)}
         for name, item in items.items():
             added = sum(self._writes[number][1][name] for number in logs[name])
             twice = len(set(logs[name])) < len(logs[name])
             if twice or int(item["n"]["N"]) != added:
-                broken.append(
-                    Violation("counts_once", name.encode(), f"{item['n']} by {logs[name]}")
-                )
+                self.fail("counts_once", name.encode(), f"{item['n']} by {logs[name]}")
         for claim, call in (*self._wrong_writes(logs), *self._wrong_reads(logs)):
-            broken.append(Violation(claim, TABLE_KEY, f"{call}, and the logs are {logs}"))
+            self.fail(claim, TABLE_KEY, f"{call}, and the logs are {logs}")
 
-    def check_restored(self, backup: Mapping[bytes, bytes], broken: list[Violation]) -> None:
+    def _check_restored(self, backup: Mapping[bytes, bytes]) -> None:
         """A restored table has the items of its backup, and ends a backfill that was under way."""
         self.define()
         saved = (unpack_item(value) for key, value in backup.items() if key.startswith(keys.ITEMS))
-        if (items := self.last_items(broken)) != [item.attributes for item in saved if item.packed]:
-            broken.append(Violation("no_lost_write", TABLE_KEY, f"the restored items are {items}"))
+        if (items := self.last_items()) != [item.attributes for item in saved if item.packed]:
+            self.fail("no_lost_write", TABLE_KEY, f"the restored items are {items}")
 
     def _wrong_writes(self, logs: Mapping[str, list[int]]) -> Iterator[tuple[str, SdkCall]]:
         for number, (call, amounts) in self._writes.items():
@@ -338,24 +358,19 @@ class TableClients:
                 if _is_acknowledged(write) and write.ended < call.invoked
                 if number not in shown.get(name, ())
             }
-            self.outcomes["stale"] += bool(missed & shown.keys())
+            self.replies["stale"] += bool(missed & shown.keys())
             if missed.intersection(latest) and not (call.error or "LastEvaluatedKey" in call.reply):
                 yield "no_lost_write", call
 
     def judgement(self) -> Judgement:
-        """The counts of the run. `read_all` has told what was wrong."""
         writes = [call for call, _ in self._writes.values() if call.ended]
         acknowledged, unknown = sum(map(_is_acknowledged, writes)), sum(map(_is_open, writes))
         return Judgement(
-            violations=[],
-            unjudged=[],
             operations=len(writes) + len(self._reads),
             acknowledged=acknowledged,
             indeterminate=unknown,
             failed=len(writes) - acknowledged - unknown,
-            lost=0,
-            stale_reads=self.outcomes["stale"],
-            max_siblings=0,
+            stale_reads=self.replies["stale"],
         )
 
 

@@ -1,15 +1,15 @@
-"""The features that the mixed workload runs side by side, and which pairs of them have met on one key.
+"""The features that workloads run side by side, and which pairs of them have met on one key.
 
 Promises: two features have met if both were at work on one key at one moment. Never: judges.
 
-A new feature joins `Feature`. A test then fails until `plan.py` lets it meet each other one, or `APART`
-says why it cannot.
+A new feature joins `Feature`. `make test-mixed` then fails until it has met each other one, or `APART`
+says why it does not.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from enum import StrEnum
 from itertools import combinations
 
@@ -34,27 +34,47 @@ class Feature(StrEnum):
     SKEW = "skew"
     TABLE = "table"
     WATCH = "watch"
+    CONTEXT = "causal-context"
+    CONDITION = "compare-and-set"
+    COMMAND = "read-modify-write"
+    CONSUMER_GROUP = "consumer-group"
 
 
-APART = {(Feature.BACKUP, Feature.RESTORE): "a node refuses a backup while it restores one"}
-APART |= {
-    (feature, Feature.MERGE): "the one simulated operator does one after the other"
-    for feature in (Feature.BACKUP, Feature.RESTORE)
-}
-APART |= {
-    (Feature(name), Feature.TABLE): "only the DynamoDB door writes the keys of tables"
-    for name in ("transaction", "script", "expiry", "no-mode", "convert", "flush", "merge")
-}
-"""The pairs that cannot meet, and why."""
+ORDER = list(Feature)
 
 
-def pair_name(first: Feature, second: Feature) -> str:
+def pair_name(*pair: Feature) -> str:
     """How reports name a pair."""
-    return f"{first}+{second}"
+    return "+".join(feature for feature in ORDER if feature in pair)
 
 
-PAIRS = tuple(pair_name(*pair) for pair in combinations(Feature, 2) if pair not in APART)
-"""The pairs that can meet."""
+def _apart(feature: Feature, others: str, reason: str) -> dict[str, str]:
+    return {pair_name(feature, Feature(other)): reason for other in others.split()}
+
+
+ON_STRINGS = "no-mode convert causal-context compare-and-set read-modify-write"
+APART = {
+    **_apart(Feature.BACKUP, "restore", "a node refuses a backup while it restores one"),
+    **_apart(Feature.MERGE, "backup restore", "the simulated operator does one after the other"),
+    **_apart(
+        Feature.TABLE,
+        f"{ON_STRINGS} transaction script expiry flush merge consumer-group",
+        "only the DynamoDB port writes the keys of tables",
+    ),
+    **_apart(Feature.CONSUMER_GROUP, ON_STRINGS, "the other is simulated on strings, not streams"),
+    **_apart(
+        Feature.CONSUMER_GROUP,
+        "expiry flush merge",
+        "the checker of groups cannot tell a stream that was deleted or replaced from a lost one",
+    ),
+}
+"""The pairs that do not meet, and why."""
+
+
+def pairs_of(features: Collection[Feature]) -> list[str]:
+    """The pairs of these features that must meet."""
+    pairs = combinations([feature for feature in Feature if feature in features], 2)
+    return [pair_name(*pair) for pair in pairs if pair_name(*pair) not in APART]
 
 
 class Meetings:
@@ -66,7 +86,7 @@ class Meetings:
         self.counts: Counter[str] = Counter()
         """Name of a pair -> how often one of the two began on a key while the other was at work."""
 
-    def begin(self, feature: Feature, keys: Iterable[bytes]) -> Callable[[], None]:
+    def begin(self, feature: Feature, keys: Iterable[bytes]) -> Callable[..., None]:
         """A feature begins to work on these stored keys. Returns the function that ends that."""
         counters = {key: self._at_work.setdefault(key, Counter()) for key in keys}
         for key, at_work in counters.items():
@@ -74,12 +94,12 @@ class Meetings:
             at_work[feature] += 1
             # A watch or a merge lasts so long that these states begin during it.
             lasting = surroundings | {Feature.WATCH, Feature.MERGE}
-            present = [each for each in Feature if at_work[each] or each in surroundings]
+            present = [each for each in ORDER if at_work[each] or each in surroundings]
             for pair in combinations(present, 2):
                 if feature in pair or lasting.issuperset(pair):
                     self.counts[pair_name(*pair)] += 1
 
-        def end() -> None:
+        def end(*_: object) -> None:
             for at_work in counters.values():
                 at_work[feature] -= 1
 

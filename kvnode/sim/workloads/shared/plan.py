@@ -1,16 +1,16 @@
-"""The plan of the mixed workload: what is sent to groups of three keys, and when.
+"""The plan of the shared keys: what is sent to groups of three keys, and when.
 
 Promises: no request uses keys of two groups, and no two writes have one value. Whatever a Redis client
 writes is written in mode `strong`, or refused. Never: depends on what happens in the run.
 
 A group gets random requests, and among them one *motif*: a few requests that are timed to meet, since
 random ones seldom hit a window of milliseconds. Each group has a database, so that a flush leaves most
-others alone. What is planned from `second_act` on belongs to the restore (`run.py`).
+others alone. What is planned for the second stage belongs to the restore (`backups.py`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from enum import StrEnum
 from itertools import count
 from random import Random
@@ -21,16 +21,19 @@ from kvnode import config
 from kvnode.core.values.store import FULL, OVERFULL
 from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.ring import Ring, partition_of
-from kvnode.sim.cases.case import Kind, Load, PlannedFault, PlannedOp
-from kvnode.sim.cases.workloads import EXEC, MULTI, NAME, WORKLOADS, Packet, keys_of
-from kvnode.sim.world.clock import WALL
+from kvnode.sim.cases.case import SHARED, Case, Kind, PlannedFault, PlannedOp, Reshape
+from kvnode.sim.cases.profiles import PROFILES, draw_faults
+from kvnode.sim.judge.redis import Words
+from kvnode.sim.workloads.packets import EXEC, MULTI, NAME, PACKETS, Packet, keys_of, plan_strikes
+from kvnode.sim.world.clock import WALL, derive
+from kvnode.sim.world.world import ring_of
 
 CACHE_DATABASE = config.DATABASES - 3
 SIZES_DATABASE = config.DATABASES - 4
 """Those of `cache.py` and `sizes.py`, and of no group."""
 DURABLE_NUMBER = 1_000_000 * config.DATABASES
 DURABLE = b"g%d" % DURABLE_NUMBER
-"""A group of strong keys in database 0, which is used all through the first act."""
+"""A group of strong keys in database 0, which is used all through the first stage."""
 BESIDE_MERGE = "merge"
 """The client of the requests that wait for the merge of their group, which may begin late."""
 BURST = 16
@@ -38,11 +41,11 @@ BURST = 16
 SKEW_MS = 40
 """How far the plan sets clocks off. Nodes tolerate that (`CLOCK_TOLERANCE_MS`)."""
 RESTORE_AT_MS, RESTORED_FROM_MS = 40, 1_000
-"""In the second act: when the restore begins, and from when on requests wait for its end."""
+"""In the second stage: when the restore begins, and from when on requests wait for its end."""
 
 
 class Act(StrEnum):
-    """What a planned operation is: its `condition`. Its `commands` are as follows."""
+    """What a planned operation is: its `condition`, unless that names a workload. Its `commands` follow."""
 
     PACKET = "packet"
     """Redis commands."""
@@ -67,15 +70,15 @@ class Act(StrEnum):
     """An owner's disk has the fullness `count` for a while."""
 
 
-def second_act(lasts_ms: int) -> int:
-    """The planned time at which the second act begins."""
-    return lasts_ms + 10_000
-
-
 def database_of(group: bytes) -> int:
     """The database of a group."""
     db = int(group[1:]) % config.DATABASES
     return 0 if db in (CACHE_DATABASE, SIZES_DATABASE) else db
+
+
+def stored_keys(groups: Iterable[bytes]) -> list[bytes]:
+    """The keys of some groups, as nodes store them."""
+    return [stored_key(database_of(group), key) for group in groups for key in keys_of(group)]
 
 
 class GroupPlan:
@@ -111,7 +114,7 @@ class GroupPlan:
         )
         self.ops.append(replace(op, **fields))
 
-    def first_act(self, begins: int) -> None:
+    def first_stage(self, begins: int) -> None:
         """Plan the group's life before the restore."""
         rng = self._rng
         motifs: list[Callable[[int], None]] = [self._twins, self._twins, self._nothing]
@@ -173,7 +176,7 @@ class GroupPlan:
                 self._disturb(at_ms, act)
         self.ops[planned:] = [replace(op, client=BESIDE_MERGE) for op in self.ops[planned:]]
 
-    def second_act(self, begins: int, *, creates: bool) -> None:
+    def second_stage(self, begins: int, *, creates: bool) -> None:
         """Plan clients that come while the group is restored, and afterwards.
 
         creates: whether some make keys. Then none moves a value: see docs/backups.md "Limits of backups".
@@ -239,7 +242,7 @@ class GroupPlan:
             case 1:
                 self._native(at_ms, rng.choice((b"GET", b"SET", b"DEL")), keys[0], mode="strong")
             case _:
-                self.add(at_ms, Act.PACKET, *WORKLOADS[NAME](rng, keys, self._items))
+                self.add(at_ms, Act.PACKET, *PACKETS[NAME](rng, keys, self._items))
 
     def _any_request(self, at_ms: int) -> None:
         """A request to keys of either mode. Most go to one key."""
@@ -348,24 +351,73 @@ class GroupPlan:
         return self._ring.owner_ids(partition_of(stored, self._ring.q))
 
 
-def plan_mixed(
-    rng: Random, load: Load, lasts_ms: int, ring: Ring, *, calm: bool
-) -> tuple[tuple[PlannedOp, ...], list[PlannedFault]]:
-    """The operations of a run, ordered by time, and the faults that belong to them."""
-    starts = range(0, lasts_ms, max(1, BURST * 1000 // load.rate))
+def with_shared_keys(case: Case) -> Case:
+    """A case with the operations on shared keys, their faults, and those of the second stage."""
+    rng, profile, second = (
+        derive(case.seed, "operations"),
+        PROFILES[case.name],
+        case.restore_stage_ms,
+    )
+    ops, faults = _plan_groups(rng, case, calm=not profile.kinds)
+    if profile.kinds:
+        packets = tuple(op for op in ops if op.commands and op.at_ms < second and op.key != DURABLE)
+        faults += plan_strikes(rng, packets, case.nodes)[:: 1 + case.seed % 3]
+        faults += [
+            replace(fault, at_ms=second + fault.at_ms // 30, lasts_ms=fault.lasts_ms // 30)
+            for fault in draw_faults(rng, profile, case.nodes, 6 * RESTORED_FROM_MS)
+        ]
+    if case.changes and not rng.randrange(3):
+        join = Reshape(at_ms=second + rng.randrange(40), kind="join", node=f"n{case.nodes + 20}")
+        case = replace(case, changes=(*case.changes, join))
+    return case.plus(ops, faults)
+
+
+def with_shared_ops(
+    case: Case, workload: str, write: Callable[[Random, bytes, bytes], Words], mode: str = "strong"
+) -> Case:
+    """A case in which another workload uses the shared keys, each time just beside a planned operation.
+
+    write: draws a command from a key and a new value. A GET takes its place beside the restore, and
+    where a write in this `mode` could make a key of a strong group eventual.
+    """
+    rng, ops = derive(case.seed, f"shared {workload}"), []
+    planned = case.ops_of(SHARED)
+    convertible = {
+        op.key for op in planned if op.condition == Act.CONVERT and op.at_ms < case.restore_stage_ms
+    }
+    for beside in planned:
+        if rng.randrange(10 if beside.condition in (Act.PACKET, Act.NATIVE) else 3):
+            continue
+        keys = keys_of(beside.key)
+        key = rng.choice([w for words in beside.commands for w in words if w in keys] or keys)
+        command = write(rng, key, b"%b%d;" % (workload.encode(), beside.number))
+        if beside.at_ms >= case.restore_stage_ms or not (
+            mode == "strong" or beside.key in convertible
+        ):
+            command = b"GET", key
+        op = replace(beside, condition=workload, commands=(command,), mode=mode)
+        ops.append(replace(op, at_ms=op.at_ms + rng.randrange(6), via=rng.getrandbits(30)))
+    return case.plus(ops)
+
+
+def _plan_groups(
+    rng: Random, case: Case, *, calm: bool
+) -> tuple[list[PlannedOp], list[PlannedFault]]:
+    lasts_ms, ring = case.lasts_ms, ring_of(case.nodes, case.n, 16, placement=case.placement)
+    starts = range(0, lasts_ms, max(1, BURST * 1000 // case.load.rate))
     amounts = (-SKEW_MS, 0, SKEW_MS) if not calm and rng.randrange(3) else (0,)
     skews: dict[str, int] = {member.id: rng.choice(amounts) for member in ring.members}
     groups = [GroupPlan(rng, number, ring, skews, calm=calm) for number in range(len(starts))]
     for group, begins in zip(groups, starts, strict=True):
-        group.first_act(begins)
+        group.first_stage(begins)
     durable = GroupPlan(rng, DURABLE_NUMBER, ring, skews, calm=calm)
     durable.lasting(lasts_ms)
     for group in (*groups, durable):
         if not rng.randrange(6):
             group.merge()
-    second, creates = second_act(lasts_ms), not rng.randrange(3)
+    second, creates = case.restore_stage_ms, not rng.randrange(3)
     for group in rng.sample(groups, min(3, len(groups))):
-        group.second_act(second, creates=creates)
+        group.second_stage(second, creates=creates)
     groups[0].add(second + RESTORE_AT_MS, Act.RESTORE, count=rng.choice((0, 0, rng.randint(2, 8))))
     faults = [fault for group in groups for fault in group.faults]
     faults += [
@@ -375,4 +427,4 @@ def plan_mixed(
         if amount
     ]
     ops = sorted((op for group in (*groups, durable) for op in group.ops), key=lambda op: op.at_ms)
-    return tuple(replace(op, number=number) for number, op in enumerate(ops)), faults
+    return ops, faults

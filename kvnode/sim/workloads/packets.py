@@ -1,4 +1,4 @@
-"""Workloads of transactions: what Redis clients send to groups of three keys, and when.
+"""Packets of transactions: what Redis clients send to groups of three keys, and when.
 
 Promises: no packet uses keys of two groups, so each group is judged by itself. Never: depends on
 what happens in the run: that is for `transactions.py`.
@@ -48,7 +48,7 @@ def plan_transactions(rng: Random, load: Load, lasts_ms: int) -> tuple[PlannedOp
     for burst, begins in enumerate(range(0, lasts_ms, max(1, BURST * 1000 // load.rate))):
         if not group or rng.randrange(3):
             group = rng.choice((BANK, LIST, LIST, NAME, NAME)) + b"%d" % burst
-        draw, takes_ms = WORKLOADS[group[:4]], rng.choice(BURST_MS)
+        draw, takes_ms = PACKETS[group[:4]], rng.choice(BURST_MS)
         for _ in range(BURST):
             packet = draw(rng, rng.sample(keys_of(group), 3), items)
             planned.append((begins + rng.randrange(takes_ms), group, packet))
@@ -169,7 +169,7 @@ def _mixed(
     return rng.choice(forms) if rng.randrange(4) else _read(rng, keys)
 
 
-WORKLOADS: dict[bytes, Callable[[Random, list[bytes], Iterator[bytes]], Packet]] = {
+PACKETS: dict[bytes, Callable[[Random, list[bytes], Iterator[bytes]], Packet]] = {
     BANK: _bank,
     LIST: _list,
     NAME: _name,

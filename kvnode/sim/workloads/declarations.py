@@ -1,4 +1,4 @@
-"""The operator of the mixed workload who declares a cache, and changes its budget at random times.
+"""The operator who declares a cache, and changes its budget at random times.
 
 Promises: a declaration counts as made once a majority of the members has acknowledged it.
 Never: tells a node that was down, or has come since: that one has to learn it.
@@ -16,7 +16,7 @@ from kvnode.protocol.messages import Done, Message
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import NodeId
 from kvnode.sim.cases.reshaping import OPERATOR
-from kvnode.sim.mixed.plan import CACHE_DATABASE
+from kvnode.sim.workloads.shared.plan import CACHE_DATABASE
 from kvnode.sim.world.clock import tenths
 from kvnode.sim.world.world import World
 

@@ -1,7 +1,7 @@
-"""The verdict on one group of keys in one act of the mixed workload.
+"""The verdict on one group of keys in one stage.
 
 Promises: each answer is judged by the promises of the mode in which it was given. Never: judges all that
-mode `eventual` promises: the native clients of `cases/campaign.py` do.
+mode `eventual` promises: the native clients of `native.py` do, on keys of their own.
 
     serializable        all answers in mode `strong`, conversions and the restore fit into one order. In it
                         a transaction has one time, and no value expires early
@@ -31,34 +31,43 @@ from kvnode.protocol.backup.restores import BackupEntry, BackupValue
 from kvnode.protocol.messages import Failed, Get, Got, Put, Scan, Written
 from kvnode.protocol.redis.databases import client_key, stored_key
 from kvnode.protocol.types import STRONG, Version
-from kvnode.sim.cases.transactions import unexplained
-from kvnode.sim.cases.workloads import keys_of
 from kvnode.sim.judge.check import Violation
 from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.linear import ANY
-from kvnode.sim.judge.redis import ErrorReply, Words
-from kvnode.sim.judge.transactions import FORGET, Reply, Transaction
-from kvnode.sim.mixed.clients import SCRIPT, ConversionRun, GroupRecord, MergedKey, TimedBackup
-from kvnode.sim.mixed.plan import SKEW_MS, database_of
+from kvnode.sim.judge.redis import TTL_UNITS, ErrorReply, Words, WrongClock
+from kvnode.sim.judge.search import FOREVER
+from kvnode.sim.judge.transactions import FORGET, Transaction, with_window
+from kvnode.sim.workloads.history import (
+    UNSURE,
+    ConversionRun,
+    GroupRecord,
+    MergedKey,
+    TimedBackup,
+    backup_problem,
+    single,
+    unexplained,
+)
+from kvnode.sim.workloads.packets import keys_of
+from kvnode.sim.workloads.shared.clients import SCRIPT
+from kvnode.sim.workloads.shared.plan import SKEW_MS, database_of
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.clock import START, WALL, Tenths, tenths
 
-UNSURE = ErrorReply("UNSURE")
-ENDING = frozenset((FORGET, *b"DEL GETDEL RENAME RENAMENX COPY PX PXAT".split()))
+ENDING = frozenset((FORGET, *b"DEL GETDEL RENAME RENAMENX COPY PX PXAT PEXPIRE".split()))
 """Words of a command by which a key may lose its value."""
 CLOCKS: Tenths = tenths(2 * SKEW_MS + 10)
 """How far two clocks may be apart, unless one is wrong."""
 
 
 class Evidence(NamedTuple):
-    """All that is known of one group in one act."""
+    """All that is known of one group in one stage."""
 
     group: bytes
     record: GroupRecord
     transactions: list[Transaction]
     backups: Sequence[TimedBackup]
     restored: TimedBackup | None
-    """The backup that the act has restored, with the times of the restore."""
+    """The backup that the stage has restored, with the times of the restore."""
     last_reads: Mapping[bytes, tuple[Call, Call]]
     """Key -> the reads of its versions and of its register, once all was mended."""
     strays: frozenset[bytes]
@@ -87,7 +96,7 @@ class GroupVerdict:
         if text := unexplained(self.history):
             yield Violation("serializable", group, text)
         for backup in self._evidence.backups:
-            if text := self._backup_problem(backup):
+            if text := backup_problem(self.history, backup, database_of(group), self._keys):
                 yield Violation("backup_is_a_moment", group, text)
         for transaction in self._evidence.transactions:
             reads = not (transaction.writes or transaction.client.startswith(SCRIPT))
@@ -144,7 +153,7 @@ class GroupVerdict:
                 )
         for flush in record.flushes:
             for key in self._keys:
-                delete = _single("flush", (FORGET, key), UNSURE, flush.began, flush.ended)
+                delete = single("flush", (FORGET, key), UNSURE, flush.began, flush.ended)
                 yield replace(delete, lingers=not flush.finished)
         for merge in record.merges:
             yield from self._merged(merge)
@@ -170,16 +179,22 @@ class GroupVerdict:
             if not merge.overwrite:
                 words = (*words[:3], b"NX", *words[3:])
             if merge.written and (strong or entry.register):
-                yield _single("merge", words, [b"OK"], merge.began, merge.ended)
+                yield single("merge", words, [b"OK"], merge.began, merge.ended)
             elif merge.written is not False:
-                yield _single("merge", words, UNSURE, merge.began, merge.ended)
+                yield single("merge", words, UNSURE, merge.began, merge.ended)
             elif strong and not value.expires_at:
-                yield _single("merge", words, [None], merge.began, merge.ended)
+                yield single("merge", words, [None], merge.began, merge.ended)
 
     def _dated(self, transaction: Transaction) -> Transaction:
         """A transaction whose expiries are the earliest times at which any clock shows them. Nothing
         is known of one that may have passed before it was set.
         """
+        if transaction.commands[0][0] in TTL_UNITS:
+            if not self._evidence.right_clocks:
+                return replace(transaction, ends=(0, FOREVER))
+            return with_window(
+                transaction, [WrongClock(0, FOREVER, off) for off in (-CLOCKS, CLOCKS)]
+            )
         if not any(b"PXAT" in words for words in transaction.commands):
             return transaction
         commands = []
@@ -203,33 +218,18 @@ class GroupVerdict:
             if not strong:
                 return None
             told = call.values[0] if call.values else None
-            return _single("native", (b"GET", key), [told], call.invoked, ended)
+            return single("native", (b"GET", key), [told], call.invoked, ended)
         value, expires = _value_of(request)
         words: Words = (FORGET, key) if value is None else (b"SET", key, value)
         if value is not None:
             words, told = words + (b"PX", b"0") * expires, b"OK"
         client = "convert" if request.force else "native"
         if strong:
-            return _single(client, words, [told], call.invoked, ended)
+            return single(client, words, [told], call.invoked, ended)
         # A node that has forwarded a named write may have asked two owners.
         twice = isinstance(reply, Written) and request.author and not self._evidence.calm
         unknown = twice or _is_unsure(call)
-        return _single(client, words, UNSURE, call.invoked, ended) if unknown else None
-
-    def _backup_problem(self, backup: TimedBackup) -> str:
-        """What was under way at the moment of a backup may be in it, whatever became of it."""
-        history = [t for t in self.history if t.ended < backup.began]
-        history += [
-            replace(t, told=UNSURE, follows=None)
-            for t in self.history
-            if t.invoked <= backup.ended and t.ended >= backup.began and t.writes
-        ]
-        registers = {key: entry.register for key, entry in self._entries(backup).items()}
-        values: list[Reply] = [
-            held.value if (held := registers.get(k)) else None for k in self._keys
-        ]
-        read = _single("backup", (b"MGET", *self._keys), [values], backup.began, backup.ended)
-        return unexplained([*history, replace(read, one_time=False)])
+        return single(client, words, UNSURE, call.invoked, ended) if unknown else None
 
     # ---- mode eventual ---------------------------------------------------------------------
 
@@ -296,7 +296,7 @@ class GroupVerdict:
         versions, register = self._evidence.last_reads[key]
         newest = max((v.time for v in versions.record if v.value is not None), default=0)
         beside = newest and any(v.value is not None or v.time >= newest for v in register.record)
-        # The deletes of the first act are not known in the second.
+        # The deletes of the first stage are not known in the second.
         deleted = bool(self._record.flushes or self._evidence.restored)
         deleted |= any(_value_of(call.ask)[0] is None for call in self._writes(key))
         named = key in self._evidence.strays
@@ -319,7 +319,7 @@ class GroupVerdict:
         calls = [call for call in self._calls(key) if all(_end(call) < end for end in ends)]
         for call in calls:
             if isinstance(call.result, Failed) and (
-                call.result.cause == causes.CLIENT_CLOSED or call.expects is not ANY
+                call.result.cause == causes.CLIENT_CLOSED or call.conditional
             ):
                 continue
             before = [c for c in calls if isinstance(c.result, Written) and _end(c) < call.invoked]
@@ -328,12 +328,6 @@ class GroupVerdict:
                 yield f"the key is strong, and {call.ask} ended with {call.result}"
             elif before and isinstance(call.result, Got) and not call.values:
                 yield f"the key has a value, and {call.ask} found none"
-
-
-def _single(
-    client: str, words: Words, told: list[Reply] | ErrorReply, invoked: Tenths, ended: Tenths
-) -> Transaction:
-    return Transaction(client=client, commands=(words,), told=told, invoked=invoked, ended=ended)
 
 
 def _restoring(key: bytes, register: BackupValue | None) -> Words:

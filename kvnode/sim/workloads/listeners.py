@@ -1,4 +1,4 @@
-"""The subscribers and waiters of the mixed workload, and the clients that publish and push for them.
+"""The subscribers and waiters, and the clients that publish and push for them.
 
 Promises: a subscriber or a waiter that is sent away comes back, at another node if need be.
 Never: judges (`judge/notifications.py` does).
@@ -8,17 +8,13 @@ A queue gets few pushes, timed to meet its waiters: a later push would hide a no
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from typing import Any
 
 from kvnode import config
-from kvnode.core.functions.paged.reader import DAMAGED
 from kvnode.protocol.notifications import NOTIFICATIONS_PROTOCOL
 from kvnode.protocol.types import NodeId
-from kvnode.sim.cases.case import Case
-from kvnode.sim.cases.workloads import EXEC, MULTI
 from kvnode.sim.judge.check import Violation
 from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.notifications import (
@@ -28,12 +24,11 @@ from kvnode.sim.judge.notifications import (
     judge_queue,
     judge_subscriber,
 )
-from kvnode.sim.judge.redis import MAYBE_DONE, NO_REPLY, NOT_DONE, ErrorReply, Words
-from kvnode.sim.mixed.clients import MixedClients
-from kvnode.sim.mixed.plan import database_of
-from kvnode.sim.world.clock import START, derive, millis, tenths
+from kvnode.sim.judge.redis import NO_REPLY, Words
+from kvnode.sim.workloads.base import STEP_MS, RunContext, Workload, fate_of, node_for
+from kvnode.sim.workloads.packets import EXEC, MULTI
+from kvnode.sim.world.clock import START, millis, tenths
 from kvnode.sim.world.door import GuestWire
-from kvnode.sim.world.world import World
 
 DATABASE = config.DATABASES - 1
 CHANNEL, COUNTER = b"news", b"published"
@@ -41,35 +36,23 @@ PUBLISHES = b"redis.call('incr', KEYS[1]) return redis.call('publish', ARGV[1], 
 MESSAGE_EACH_MS, QUEUE_EACH_MS = 250, 2_000
 AGAIN_MS = 400
 """The pause of a client that was sent away."""
-SETTLES_MS, STEP_MS = 6_000, 200
-"""How long notices may take once all is mended, and how often that is looked at."""
+SETTLES_MS = 6_000
+"""How long notices may take once all is mended."""
 HARMLESS = ("skew", "duplicate", "reorder")
 """Faults that are no reason to disconnect a subscriber."""
 HARMLESS_PAUSES_MS = 700
 """Nor are pauses that last no longer together."""
 
 
-def node_for(world: World, place: int) -> NodeId | None:
-    """A member that serves. The same place gives the same one while they do not change."""
-    members = [member.id for member in world.ring.members if world.serves(member.id)]
-    return members[place % len(members)] if members else None
+class Listeners(Workload):
+    """The subscribers and waiters of the first stage."""
 
+    name = "listeners"
+    chance = 0.6
 
-def fate_of(reply: object, *, may_fail: bool = True) -> Fate:
-    """Whether a command with this reply has taken effect. Only the errors of faults may come."""
-    if not isinstance(reply, ErrorReply):
-        return Fate.FAILED if reply is None else Fate.OK
-    expected = reply.text.startswith((*MAYBE_DONE, *NOT_DONE)) and DAMAGED.text not in reply.text
-    assert expected and may_fail, f"a client is told {reply.text}"
-    return Fate.UNKNOWN if reply.text.startswith(MAYBE_DONE) else Fate.FAILED
-
-
-class Listeners:
-    """The subscribers and waiters of the first act."""
-
-    def __init__(self, world: World, case: Case, clients: MixedClients) -> None:
-        self._world, self._case, self._clients = world, case, clients
-        self._rng = rng = derive(case.seed, "listeners")
+    def __init__(self, run: RunContext) -> None:
+        super().__init__(run)
+        world, case, rng = self.world, self.case, self.rng
         self._sent: dict[bytes, SentMessage] = {}
         self._publishers: dict[NodeId, tuple[int, GuestWire]] = {}
         self._subscribers: list[SubscriberHistory] = []
@@ -91,18 +74,18 @@ class Listeners:
 
     def _place(self) -> int:
         """Listeners keep to few nodes, because the leases of each cost time."""
-        return self._case.seed + self._rng.randrange(2) * (self._case.seed % 3 == 0)
+        return self.case.seed + self.rng.randrange(2) * (self.case.seed % 3 == 0)
 
     def _after(self, ms: float, act: Callable[..., None], *args: object) -> None:
-        self._world.timeline.after(tenths(ms), lambda: None if self._ended else act(*args))
+        self.world.timeline.after(tenths(ms), lambda: None if self._ended else act(*args))
 
     def _connect(self, node: NodeId) -> GuestWire:
-        return self._clients.connect(node, DATABASE)
+        return self.run.connect(node, DATABASE)
 
     # ---- pub/sub ---------------------------------------------------------------------------
 
     def _subscribe(self, place: int, command: Words) -> None:
-        timeline, node = self._world.timeline, node_for(self._world, place)
+        timeline, node = self.world.timeline, node_for(self.world, place)
         if node is None:
             return self._after(AGAIN_MS, self._subscribe, place, command)
         history, wire = SubscriberHistory(node=node), self._connect(node)
@@ -130,22 +113,22 @@ class Listeners:
 
     def _may_disconnect(self, node: NodeId) -> bool:
         """Whether anything has happened for which a subscriber of this node may be sent away."""
-        case, now_ms = self._case, millis(self._world.timeline.now - START)
+        case, now_ms = self.case, millis(self.world.timeline.now - START)
         faults = [f for f in case.faults if f.at_ms <= now_ms and f.kind not in HARMLESS]
         return (
             self._mixed_releases
-            or self._world.ring.member(node) is None
+            or self.world.ring.member(node) is None
             or any(fault.kind != "pause" for fault in faults)
             or sum(fault.lasts_ms for fault in faults) > HARMLESS_PAUSES_MS
             or any(c.at_ms <= now_ms and c.kind == "replace" for c in case.changes)
-            or any(n.local.protocol < NOTIFICATIONS_PROTOCOL for n in self._world.nodes.values())
+            or any(n.local.protocol < NOTIFICATIONS_PROTOCOL for n in self.world.nodes.values())
             or any(m.transactional and m.fate is Fate.UNKNOWN for m in self._sent.values())
         )
 
     def _publish(self) -> None:
         """Publish one or two messages, often at the newest member."""
-        rng = self._rng
-        node = node_for(self._world, rng.choice((-1, rng.randrange(60), rng.randrange(60))))
+        rng = self.rng
+        node = node_for(self.world, rng.choice((-1, rng.randrange(60), rng.randrange(60))))
         if node is None:
             return
         if node not in self._publishers or not self._publishers[node][1].open:
@@ -164,7 +147,7 @@ class Listeners:
             self._sent[payload] = message = SentMessage(
                 connection=connection,
                 number=len(self._sent),
-                invoked=self._world.timeline.now,
+                invoked=self.world.timeline.now,
                 transactional=last != plain,
             )
             if before:
@@ -179,7 +162,7 @@ class Listeners:
     # ---- queues ----------------------------------------------------------------------------
 
     def _plan_queue(self, at_ms: int, until_ms: int) -> None:
-        rng = self._rng
+        rng = self.rng
         queue = QueueHistory(key=b"q%d" % len(self._queues), ranked=not rng.randrange(4))
         self._queues.append(queue)
         for _ in range(rng.randint(1, 3)):
@@ -188,10 +171,10 @@ class Listeners:
         self._after(pushed_ms + rng.uniform(0, 12), self._push, queue)
 
     def _push(self, queue: QueueHistory) -> None:
-        node = node_for(self._world, self._rng.randrange(60))
+        node = self.any_node()
         if node is None:
             return self._after(AGAIN_MS, self._push, queue)
-        elements = [b"%d" % (len(queue.pushed) + n) for n in range(self._rng.randint(1, 3))]
+        elements = [b"%d" % (len(queue.pushed) + n) for n in range(self.rng.randint(1, 3))]
         words = [word for element in elements for word in [element] * (1 + queue.ranked)]
 
         def on_reply(reply: object) -> None:
@@ -207,7 +190,7 @@ class Listeners:
 
     def _wait(self, queue: QueueHistory, place: int) -> None:
         """Wait for one element."""
-        rng, key, node = self._rng, queue.key, node_for(self._world, place)
+        rng, key, node = self.rng, queue.key, node_for(self.world, place)
         if node is None:
             return self._after(AGAIN_MS, self._wait, queue, place)
         move = b"BLMOVE", key, key + b":moved", b"LEFT", b"RIGHT"
@@ -230,9 +213,9 @@ class Listeners:
 
     # ---- the end ---------------------------------------------------------------------------
 
-    def conclude(self, outcomes: Counter[str]) -> list[Violation]:
-        """All is mended. Returns what stays wrong after notices have had their time."""
-        world = self._world
+    def settle(self) -> None:
+        """Report what stays wrong after notices have had their time."""
+        world = self.world
         self._publish()
         self._plan_queue(0, STEP_MS // 2)  # no gap will wake its waiters
         world.run(STEP_MS)
@@ -242,19 +225,16 @@ class Listeners:
             if not (violations := self._violations()):
                 break
             world.run(STEP_MS)
-        outcomes.update(
+        self.run.outcomes.update(
             messages_received=sum(len(each.received) for each in self._subscribers),
             elements_popped=sum(len(each.popped + each.moved) for each in self._queues),
         )
         for wire in self._wires:
             wire.hang_up()
-        return violations
+        self.run.violations += violations
 
     def _violations(self) -> list[Violation]:
-        records = self._clients.records
-        flushed = any(
-            database_of(group) == DATABASE and records[group].flushes for group in records
-        )
+        flushed = self.run.was_flushed(DATABASE)
         found: list[Violation] = []
         for queue in self._queues:
             left, arrived = self._contents(queue)
@@ -272,7 +252,7 @@ class Listeners:
             (b"ZRANGE" if queue.ranked else b"LRANGE", queue.key),
             (b"LRANGE", queue.key + b":moved"),
         )
-        wire = self._connect(self._world.ring.members[0].id)
+        wire = self._connect(self.world.ring.members[0].id)
         wire.send([(*read, b"0", b"-1") for read in reads], replies.append)
-        self._world.run_until(lambda: len(replies) == len(reads))
+        self.world.run_until(lambda: len(replies) == len(reads))
         return replies

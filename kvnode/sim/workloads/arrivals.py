@@ -1,6 +1,6 @@
 """Clients that have waited for a node: they connect in its first turn, and again as it becomes ready.
 
-Promises: that holds for each restart, new disk and join of the first act. Never: asks whether the node
+Promises: that holds for each restart, new disk and join of the first stage. Never: asks whether the node
 is ready: a load balancer may not.
 """
 
@@ -9,31 +9,33 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from kvnode.protocol.types import NodeId
-from kvnode.sim.world.clock import derive, tenths
+from kvnode.sim.workloads.base import RunContext, Workload
+from kvnode.sim.world.clock import tenths
 from kvnode.sim.world.machine import SimNode
-from kvnode.sim.world.world import World
 
 VISITS_MAX = 4
 """For each disk. Many requests of unknown outcome would take too long to judge."""
 AGAIN_WITHIN_MS = 600
 
 
-class EarlyClients:
-    """Watches the machines of a world."""
+class EarlyClients(Workload):
+    """Sends each workload that has a `visit` to the machines that start."""
 
-    def __init__(self, world: World, visitors: Sequence[Callable[[NodeId], None]]) -> None:
-        """Each of the `visitors` sends requests to the node that it is given."""
-        self._world = world
-        self._visitors = visitors
-        self._rng = derive(world.seed, "arrivals")
+    name = "arrivals"
+    chance = 0.75
+
+    def __init__(self, run: RunContext) -> None:
+        super().__init__(run)
+        world = self.world
+        self._visitors = [w.visit for w in run.workloads if type(w).visit is not Workload.visit]
         self._stages = {name: _stage(machine) for name, machine in world.nodes.items()}
         self._visits: list[int] = []
         world.after_turn.append(self._after_turn)
 
     def stop(self) -> None:
         """Send no more clients."""
-        self._world.after_turn.remove(self._after_turn)
-        self._visitors = ()
+        self.world.after_turn.remove(self._after_turn)
+        self._visitors = []
 
     def _after_turn(self, machine: SimNode) -> None:
         stage = _stage(machine)
@@ -42,11 +44,11 @@ class EarlyClients:
         self._stages[machine.label] = stage
         if self._visits.count(machine.disk.disk_id) < VISITS_MAX:
             self._visits.append(machine.disk.disk_id)
-            self._world.happened["clients at a starting node"] += 1
+            self.world.happened["clients at a starting node"] += 1
             self._visit(machine, self._visitors)
-            later = tenths(self._rng.uniform(0, AGAIN_WITHIN_MS))
-            self._world.timeline.after(
-                later, self._visit, machine, [self._rng.choice(self._visitors)]
+            later = tenths(self.rng.uniform(0, AGAIN_WITHIN_MS))
+            self.world.timeline.after(
+                later, self._visit, machine, [self.rng.choice(self._visitors)]
             )
 
     def _visit(self, machine: SimNode, visitors: Sequence[Callable[[NodeId], None]]) -> None:

@@ -1,4 +1,4 @@
-"""A watch of the mixed workload, on keys that all other features use.
+"""A watch, on keys that all other features use.
 
 Promises: it reads a key only if a node has named it, or a request has failed. So a missed notice leaves
 it stale. Never: sets a timer for a time to live: values that have expired are not compared.
@@ -8,28 +8,66 @@ from __future__ import annotations
 
 from functools import partial
 
+from kvnode import config
 from kvnode.protocol.messages import Get, Got, Message
 from kvnode.protocol.notifications import KeysChanged, WatchKeys
+from kvnode.protocol.redis.databases import split_key, stored_key
 from kvnode.protocol.types import DEFAULT, EVENTUAL, NodeId, expired
+from kvnode.sim.cases.case import SHARED
 from kvnode.sim.judge.check import Violation
-from kvnode.sim.mixed.clients import TIMEOUT_MS, MixedClients
-from kvnode.sim.mixed.listeners import AGAIN_MS, SETTLES_MS, STEP_MS, node_for
+from kvnode.sim.workloads.base import STEP_MS, RunContext, Workload, node_for
+from kvnode.sim.workloads.features import Feature
+from kvnode.sim.workloads.listeners import AGAIN_MS, SETTLES_MS
+from kvnode.sim.workloads.packets import keys_of
+from kvnode.sim.workloads.shared.clients import TIMEOUT_MS
+from kvnode.sim.workloads.shared.plan import database_of
 from kvnode.sim.world.clients import Call
-from kvnode.sim.world.clock import tenths
-from kvnode.sim.world.world import World
+from kvnode.sim.world.clock import derive, tenths
 
 WAIT_MS = 2_000
 PAUSES_MS = (0, 30, 150)
 """How long the client of a seed takes before it asks again."""
 
 
+class WatchClients(Workload):
+    """Watches on a group of shared keys or on one key of it, and on a key of other workloads."""
+
+    name = "watch"
+    chance = 0.6
+    features = (Feature.WATCH,)
+    joins_restore = True
+
+    def __init__(self, run: RunContext) -> None:
+        super().__init__(run)
+        others = [split_key(each.watched_key) for each in run.workloads if each.watched_key]
+        self._watchers = [Watcher(run, db, key, [key]) for db, key in others]
+        self._watch_group(self.case.restore_stage_ms)
+
+    def restart(self) -> None:
+        self._watchers = []
+        if self.case.seed % 3 == 1:
+            self._watch_group(config.FOREVER_MS)
+
+    def _watch_group(self, until_ms: int) -> None:
+        rng = derive(self.case.seed, self.name)
+        if groups := [op.key for op in self.case.ops_of(SHARED) if op.at_ms < until_ms]:
+            group = rng.choice(groups)
+            key = rng.choice(keys_of(group))
+            name, keys = rng.choice(((group + b":", keys_of(group)), (key, [key])))
+            self._watchers.append(Watcher(self.run, database_of(group), name, keys))
+
+    def settle(self) -> None:
+        for watcher in self._watchers:
+            self.run.violations += watcher.conclude()
+
+
 class Watcher:
     """One client that watches one key, or the prefix of several."""
 
-    def __init__(
-        self, world: World, clients: MixedClients, db: int, name: bytes, keys: list[bytes]
-    ) -> None:
-        self._world, self._clients = world, clients
+    def __init__(self, run: RunContext, db: int, name: bytes, keys: list[bytes]) -> None:
+        self._run = run
+        self._world = run.world
+        self._end = run.meetings.begin(Feature.WATCH, [stored_key(db, key) for key in keys])
         self._db, self._name, self._keys = db, name, keys
         self._node = NodeId("")
         self._cursor = 0
@@ -63,7 +101,7 @@ class Watcher:
 
     def _get(self, node: NodeId, key: bytes) -> Call:
         request = Get(0, key, DEFAULT, EVENTUAL, TIMEOUT_MS, follow=True, db=self._db)
-        return self._clients.call(node, request)
+        return self._run.call(node, request)
 
     def _read(self, keys: list[bytes]) -> None:
         """Read these keys one by one, and then ask for more. Without a cursor the client polls."""
@@ -89,6 +127,7 @@ class Watcher:
                 break
             self._world.run(STEP_MS)
         self._ended = True
+        self._end()
         return stale
 
     def _stale(self, key: bytes) -> Violation | None:

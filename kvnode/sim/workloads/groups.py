@@ -6,26 +6,29 @@ acknowledge only what they have got. Never: trims a stream, or judges (`judge/gr
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Sequence
 from itertools import product
 from random import Random
 from typing import Any
 
-from kvnode.core.functions.paged.reader import DAMAGED
-from kvnode.sim.cases.case import Case, Kind, Load, PlannedOp
-from kvnode.sim.cases.workloads import EXEC, MULTI
-from kvnode.sim.judge.check import Judgement, Violation
+from kvnode.sim.cases.case import GROUPS, Case, Kind, Load, PlannedOp
+from kvnode.sim.judge.check import Judgement
 from kvnode.sim.judge.groups import GroupHistory, ReceivedEntry
-from kvnode.sim.judge.redis import MAYBE_DONE, NOT_DONE, ErrorReply, Words
-from kvnode.sim.world.clock import START, Tenths, derive, tenths
-from kvnode.sim.world.world import World
+from kvnode.sim.judge.history import Fate
+from kvnode.sim.judge.redis import MAYBE_DONE, ErrorReply, Words
+from kvnode.sim.judge.search import FOREVER
+from kvnode.sim.workloads.base import RunContext, Workload, fate_of
+from kvnode.sim.workloads.features import Feature
+from kvnode.sim.workloads.packets import EXEC, MULTI
+from kvnode.sim.world.clock import Tenths, derive
+from kvnode.sim.world.world import NoProgress
 
 STREAMS, GROUP_NAMES = (b"jobs", b"mail"), (b"workers", b"auditors")
 SHARES = {"add": 30, "read": 18, "wait": 14, "both": 8, "own": 8, "claim": 12, "move": 10}
 """Per cent of the packets."""
 DROPS_EACH, KEEPS_EACH = 5, 3
 """A worker drops one delivery in so many, and leaves one in so many unacknowledged."""
+CALL = b"return redis.call(unpack(ARGV))"
 DRAIN_TRIES, DRAIN_PAUSE_MS = 40, 500
 
 
@@ -70,33 +73,46 @@ def _creation(stream: bytes, group: bytes) -> Words:
     return b"XGROUP", b"CREATE", stream, group, b"0", b"MKSTREAM"
 
 
-class GroupClients:
-    """The clients of a case. Each packet has a connection of its own."""
+class GroupClients(Workload):
+    """Each packet has a connection of its own. Beside other workloads, some commands run in scripts."""
 
-    def __init__(self, world: World, case: Case) -> None:
-        self._world = world
-        self._rng = derive(case.seed, "workers")
+    name = GROUPS
+    chance = 0.15
+    features = (Feature.CONSUMER_GROUP,)
+    uses_database_0 = True
+    joins_restore = True
+
+    @classmethod
+    def plan(cls, case: Case) -> Case:
+        return cls.with_ops(case, plan_workers, struck_each=1)
+
+    def __init__(self, run: RunContext) -> None:
+        super().__init__(run)
+        self.rng = derive(self.case.seed, "workers")
+        self.keys = list(STREAMS)
+        self.watched_key = STREAMS[0]
         self._added: dict[bytes, dict[bytes, bytes]] = {stream: {} for stream in STREAMS}
         """Stream -> id -> job."""
+        self._added_at: dict[bytes, Tenths] = {}
         self._histories = {pair: GroupHistory() for pair in product(STREAMS, GROUP_NAMES)}
-        self._open = len(case.ops)
         self._draining = False
-        self.outcomes: Counter[str] = Counter()
-        world.timeline.after(1, self._create_groups)
-        for op in case.ops:
-            world.timeline.at(max(world.timeline.now + 1, START + tenths(op.at_ms)), self._act, op)
-
-    @property
-    def done(self) -> bool:
-        """Whether every command was sent and is over."""
-        return not self._open
+        self.after(0.1, self._create_groups)
+        for op in self.ops:
+            self.after(max(0.1, op.at_ms), self._act, op)
 
     def _create_groups(self) -> None:
         self._send([_creation(*pair) for pair in self._histories])
 
     def _act(self, op: PlannedOp) -> None:
-        self._open -= 1
-        self._send(op.commands, op.via)
+        commands, meetings = op.commands, self.run.meetings
+        if self.case.mixed:
+            meetings.begin(Feature.CONSUMER_GROUP, [op.key])  # a group is at work while it exists
+            if EXEC in commands:
+                meetings.begin(Feature.TRANSACTION, [op.key])()
+            elif op.number % 4 == 0 and b"BLOCK" not in commands[0]:
+                meetings.begin(Feature.SCRIPT, [op.key])()
+                commands = tuple((b"EVAL", CALL, b"1", op.key, *words) for words in commands)
+        self._send(commands, op.via)
 
     def _send(
         self,
@@ -104,11 +120,11 @@ class GroupClients:
         via: int | None = None,
         then: Callable[[Any], None] = lambda _: None,
     ) -> None:
-        world = self._world
+        world = self.world
         nodes = [member.id for member in world.ring.members if world.serves(member.id)]
         if not nodes:
             return
-        node = self._rng.choice(nodes) if via is None else nodes[via % len(nodes)]
+        node = self.rng.choice(nodes) if via is None else nodes[via % len(nodes)]
         wire, invoked, left = world.node(node).door.connect(), world.timeline.now, list(commands)
 
         def on_reply(reply: Any) -> None:
@@ -116,13 +132,13 @@ class GroupClients:
             if isinstance(reply, ErrorReply):
                 self._on_error(reply.text)
             else:
-                self.outcomes["answered"] += 1
+                self.replies["answered"] += 1
                 self._on_result(words, reply, invoked)
             then(reply)
             if not left:
-                self._open -= 1
+                self.pending -= 1
 
-        self._open += 1
+        self.pending += 1
         wire.send(commands, on_reply)
 
     def _on_error(self, text: str) -> None:
@@ -130,19 +146,21 @@ class GroupClients:
             # As libraries do. A group that was lost would deliver its entries again.
             self._create_groups()
         elif not text.startswith("BUSYGROUP"):
-            expected = text.startswith((*MAYBE_DONE, *NOT_DONE)) and DAMAGED.text not in text
-            assert expected, f"a client is told {text}"
-            self.outcomes[text.split(maxsplit=1)[0].lower()] += 1
+            refused = fate_of(ErrorReply(text)) is Fate.FAILED and self.case.size_limits
+            self.replies["over_limit" if refused else text.split(maxsplit=1)[0].lower()] += 1
 
     def _on_result(self, words: Words, reply: Any, invoked: Tenths) -> None:
         match words:
+            case (b"EVAL", *_):
+                self._on_result(words[4:], reply, invoked)
             case (b"XADD", stream, *_, job):
                 assert reply not in self._added[stream], f"two entries have the id {reply}"
                 self._added[stream][reply] = job
+                self._added_at[job] = self.world.timeline.now
             case (b"XACK", stream, group, *ids):
                 acknowledged = self._histories[stream, group].acknowledged
                 for entry_id in ids:
-                    acknowledged.setdefault(entry_id, self._world.timeline.now)
+                    acknowledged.setdefault(entry_id, self.world.timeline.now)
             case (b"XAUTOCLAIM", stream, group, *_):
                 self._work(stream, group, reply[1], invoked, is_new=False)
             case (b"XREADGROUP", _, group, *_, after):
@@ -152,13 +170,13 @@ class GroupClients:
     def _work(
         self, stream: bytes, group: bytes, entries: Any, invoked: Tenths, *, is_new: bool
     ) -> None:
-        if not entries or not (self._draining or self._rng.randrange(DROPS_EACH)):
+        if not entries or not (self._draining or self.rng.randrange(DROPS_EACH)):
             return
         self._histories[stream, group].received += [
             ReceivedEntry(entry_id, fields and fields[1], is_new, invoked)
             for entry_id, fields in entries
         ]
-        if not self._draining and self._rng.randrange(KEEPS_EACH):
+        if not self._draining and self.rng.randrange(KEEPS_EACH):
             self._send([(b"XACK", stream, group, *(entry_id for entry_id, _ in entries))])
 
     def _insist(self, *words: bytes) -> Any:
@@ -166,24 +184,30 @@ class GroupClients:
         replies: list[Any] = []
         for _ in range(DRAIN_TRIES):
             self._send([words], then=replies.append)
-            self._world.run_until(lambda: self.done)
+            self.world.run_until(lambda: self.done)
             if replies and not isinstance(replies[-1], ErrorReply):
                 return replies[-1]
-            self._world.run(DRAIN_PAUSE_MS)
-        raise AssertionError(f"once all is mended, {words} gets {replies[-1:]}")
+            self.world.run(DRAIN_PAUSE_MS)
+        raise NoProgress(f"after the faults have ended, {words} gets {replies[-1:]}")
 
-    def read_all(self, client: str, broken: list[Violation]) -> None:
-        """Drain every group, and judge it."""
+    def settle(self) -> None:
+        """Drain every group, and check it. A restored stream has the entries from before its backup."""
+        until = self.run.backups[-1].began if self.run.restored else FOREVER
         self._draining = True
         for (stream, group), history in self._histories.items():
             stored = {at: fields[1] for at, fields in self._insist(b"XRANGE", stream, b"-", b"+")}
-            if gone := self._added[stream].items() - stored.items():
-                broken.append(Violation("no_lost_element", stream, f"it lacks {sorted(gone)}"))
+            owed = {
+                (at, job) for at, job in self._added[stream].items() if self._added_at[job] < until
+            }
+            if gone := owed - stored.items():
+                self.fail("no_lost_element", stream, f"it lacks {sorted(gone)}")
             if len(set(stored.values())) < len(stored):
-                broken.append(Violation("delivered_once", stream, "a job was added twice"))
-            self._drain(stream, group, client.encode())
+                self.fail("delivered_once", stream, "a job was added twice")
+            self._drain(stream, group, b"judge")
+            if self.run.restored:
+                continue
             for claim, text in history.problems(stored):
-                broken.append(Violation(claim, stream, f"group {group.decode()}: {text}"))
+                self.fail(claim, stream, f"group {group.decode()}: {text}")
 
     def _drain(self, stream: bytes, group: bytes, consumer: bytes) -> None:
         self._insist(b"XREADGROUP", b"GROUP", group, consumer, b"STREAMS", stream, b">")
@@ -195,19 +219,13 @@ class GroupClients:
             claim = b"XAUTOCLAIM", stream, group, consumer, b"0", b"-", b"COUNT", b"%d" % count
             if entries := self._insist(*claim)[1]:
                 self._insist(b"XACK", stream, group, *(entry_id for entry_id, _ in entries))
-        raise AssertionError(f"group {group!r} of {stream!r} cannot be drained")
+        raise NoProgress(f"group {group!r} of {stream!r} cannot be drained")
 
     def judgement(self) -> Judgement:
-        """The counts of the run. `read_all` has told what was wrong."""
-        unknown = sum(self.outcomes[word.lower()] for word in MAYBE_DONE)
+        unknown = sum(self.replies[word.lower()] for word in MAYBE_DONE)
         return Judgement(
-            violations=[],
-            unjudged=[],
-            operations=self.outcomes.total(),
+            operations=self.replies.total(),
             acknowledged=sum(map(len, self._added.values())),
             indeterminate=unknown,
-            failed=self.outcomes.total() - self.outcomes["answered"] - unknown,
-            lost=0,
-            stale_reads=0,
-            max_siblings=0,
+            failed=self.replies.total() - self.replies["answered"] - unknown,
         )

@@ -1,0 +1,341 @@
+"""Native clients: gets, puts, deletes and scans through the client library, on simulated or real nodes.
+
+On keys of their own they are checked for all that their mode promises (`judge/check.py`,
+`cases/registers.py`). On shared keys they read a key, and write it with the context of that read.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Callable, Mapping, Sequence
+from random import Random
+from typing import ClassVar, NamedTuple
+
+from msgspec.structs import replace
+
+from kvnode.protocol.authors import TO_BE_NAMED, Name
+from kvnode.protocol.messages import Condition, Failed, Get, Got, Put, Scan, Written
+from kvnode.protocol.redis.databases import stored_key
+from kvnode.protocol.types import ALL, DEFAULT, MODES, STRONG, NodeId, Record
+from kvnode.sim.cases import calm, variations
+from kvnode.sim.cases.case import NATIVE, Case, Kind, Load, PlannedOp, plan
+from kvnode.sim.cases.registers import judge_registers, shown
+from kvnode.sim.cases.report import CaseReport
+from kvnode.sim.cases.reshaping import Watch
+from kvnode.sim.cases.sides import sides
+from kvnode.sim.judge.check import Judgement, Violation, judge
+from kvnode.sim.judge.linear import ANY
+from kvnode.sim.judge.story import Replicas
+from kvnode.sim.workloads.base import RunContext, Workload
+from kvnode.sim.workloads.features import Feature
+from kvnode.sim.workloads.shared.clients import TIMEOUT_MS
+from kvnode.sim.workloads.shared.plan import database_of, with_shared_ops
+from kvnode.sim.world.clients import Call
+from kvnode.sim.world.clock import START, tenths
+from kvnode.sim.world.ground import Ground
+from kvnode.sim.world.world import World
+
+UNNAMED = Name(TO_BE_NAMED, 0)
+JUDGE = "judge"
+"""Name of the client that reads everything in the end."""
+ENDS_WITHIN_MS = 5_000
+"""Time limit of the last reads of registers."""
+
+
+class Clients:
+    """The clients of a case. Each asks for one thing after another."""
+
+    def __init__(self, ground: Ground, case: Case, prefix: bytes = b"") -> None:
+        """`prefix` is that of their scans."""
+        self._prefix = prefix
+        self._ground = ground
+        self._case = case
+        self._ends = START + tenths(case.lasts_ms)
+        self._queues: dict[str, deque[PlannedOp]] = {}
+        self._seen: dict[tuple[str, bytes], Call] = {}
+        """Client and key -> the call in which the client last saw the key. It informs one write."""
+        self._last: dict[tuple[str, bytes], Call] = {}
+        """Client and key -> the client's last answered call, in mode `strong`."""
+        self.outcomes: Counter[str] = Counter()
+        for op in case.ops:
+            self._queues.setdefault(op.client, deque()).append(op)
+        for client in self._queues:
+            self._next(client)
+
+    @property
+    def done(self) -> bool:
+        """Whether every operation was asked for and is over."""
+        return not any(self._queues.values()) and not self._ground.asking.waiting
+
+    def stop(self) -> None:
+        """Ask for nothing more."""
+        self._ends = self._ground.timeline.now - 1
+
+    def _next(self, client: str) -> None:
+        if queue := self._queues[client]:
+            timeline = self._ground.timeline
+            timeline.at(max(timeline.now + 1, START + tenths(queue[0].at_ms)), self._act, client)
+
+    def _act(self, client: str) -> None:
+        queue = self._queues[client]
+        if self._ground.timeline.now > self._ends:
+            return queue.clear()  # it waited too often to ask for all that it wanted
+        planned = queue.popleft()
+        if isinstance(self._ground, World):
+            variations.begin_habits(self._ground, client.encode(), planned)
+        call = self._ask(planned)
+        call.on_done = lambda call: self._told(planned, call)
+        return None
+
+    def _ask(self, op: PlannedOp) -> Call:
+        ground, load = self._ground, self._case.load
+        via, mode = self._node(op), op.mode
+        if op.kind is Kind.SCAN:
+            return ground.scan(via, prefix=self._prefix, limit=1 + op.via % 20, client=op.client)
+        if op.kind is Kind.GET:
+            return ground.get(
+                op.key, via, mode=mode, r=op.count, client=op.client, timeout_ms=load.timeout_ms
+            )
+        value = (
+            f"{op.client}-{op.number}".ljust(load.value_bytes, ".").encode()
+            if op.kind is Kind.PUT
+            else None
+        )
+        if mode == "strong":
+            return self._compare_and_set(op, via, value)
+        seen = self._seen.pop((op.client, op.key), None) if op.informed else None
+        context = seen.context if seen is not None else None
+        alone = op.keeps_siblings and context is None
+        return ground.put(
+            op.key,
+            value,
+            via,
+            mode=mode,
+            w=op.count,
+            context=context,
+            client=op.client,
+            siblings=alone,
+            timeout_ms=load.timeout_ms,
+            name=UNNAMED,
+        )
+
+    def _compare_and_set(self, op: PlannedOp, via: str, value: bytes | None) -> Call:
+        """A put or delete in mode `strong`. Its condition is judged by what its client was shown
+        last.
+        """
+        condition, context = Condition.NONE, None
+        expects: bytes | None = ANY
+        last = self._last.get((op.client, op.key))
+        there = shown(last) if last is not None else None
+        if op.condition == "absent":
+            condition, expects = Condition.ABSENT, None
+        elif op.condition == "match" and there is not None:
+            condition, context, expects = Condition.MATCH, last, there
+        call = self._ground.put(
+            op.key,
+            value,
+            via,
+            mode="strong",
+            condition=condition,
+            context=context,
+            client=op.client,
+            timeout_ms=self._case.load.timeout_ms,
+            name=UNNAMED,
+        )
+        call.expects = expects
+        return call
+
+    def _node(self, op: PlannedOp) -> str:
+        """The node for an operation, mostly one that is up; empty if the library chooses it."""
+        if self._case.routes(op):
+            return ""
+        ground = self._ground
+        via, names = op.via, ground.names
+        name = names[via % len(names)]
+        return name if ground.serves(name) else names[via // 64 % len(names)]
+
+    def _told(self, op: PlannedOp, call: Call) -> None:
+        told = call.result
+        kind = type(told).__name__.lower()
+        self.outcomes[told.error.name.lower() if isinstance(told, Failed) else kind] += 1
+        if isinstance(told, Got | Written) and op.mode == "strong":
+            self._last[op.client, op.key] = call
+        elif isinstance(told, Got | Written) and op.kind is not Kind.SCAN:
+            self._seen[op.client, op.key] = call
+        self._next(op.client)
+
+
+def read_registers(ground: Ground, case: Case, broken: list[Violation]) -> None:
+    """Have each owner read each register in the end. It must answer, and its answer becomes part of
+    the history.
+    """
+    for key in sorted({op.key for op in case.ops}):
+        for owner in ground.owners(key):
+            call = ground.get(key, owner, mode="strong", timeout_ms=ENDS_WITHIN_MS, client=JUDGE)
+            ground.wait(call)
+            if not isinstance(call.result, Got):
+                broken.append(
+                    Violation(
+                        "heals", key, f"after the faults have ended, {owner} answers {call.result}"
+                    )
+                )
+
+
+class Ending(NamedTuple):
+    """What was found once the cluster was quiet."""
+
+    final: Mapping[bytes, Replicas]
+    last_reads: Mapping[bytes, Record]
+    broken: list[Violation]
+    """Violations on the way there."""
+
+
+def conclude(
+    case: Case, calls: Sequence[Call], ending: Ending, outcomes: Counter[str], faults: Counter[str]
+) -> CaseReport:
+    """The verdict on a run, simulated or not."""
+    asked = [call for call in calls if call.client != JUDGE.encode()]
+    judgement = (
+        judge_registers(calls, needs_writes=not case.mixed)
+        if case.load.mode == "strong"
+        else judge(
+            [op for call in calls for op in call.ops()],
+            ending.final,
+            ending.last_reads,
+            disks_lost=case.disks_lost,
+            needs_writes=not case.mixed,
+            asked=len(asked),
+            silent=sum(
+                isinstance(c.result, Failed | None) and not isinstance(c.ask, Put) for c in asked
+            ),
+        )
+    )
+    judgement.violations[:0] = ending.broken
+    return CaseReport(
+        seed=case.seed,
+        judgement=judgement,
+        outcomes=dict(sorted(outcomes.items())),
+        faults=dict(sorted(faults.items())),
+        sides=sides(case, asked),
+    )
+
+
+class NativeWorkload(Workload):
+    """Alone they use the mode of the case, and beside others one of `modes`."""
+
+    name = NATIVE
+    chance = 0.3
+    features = (Feature.CONTEXT,)
+    uses_database_0 = True
+    modes: ClassVar[tuple[str, ...]] = ("eventual", "quorum")
+
+    @classmethod
+    def plan(cls, case: Case) -> Case:
+        def draw(rng: Random, load: Load, lasts_ms: int) -> tuple[PlannedOp, ...]:
+            ops = plan(rng, replace(load, mode=rng.choice(cls.modes)), lasts_ms)
+            prefix = cls.name.encode()
+            return tuple(
+                replace(op, key=prefix + op.key, client=cls.name + op.client) for op in ops
+            )
+
+        case = cls.with_ops(case, draw if case.mixed else plan)
+        return with_shared_ops(case, cls.name, lambda _, *pair: (b"SET", *pair), cls.modes[0])
+
+    def __init__(self, run: RunContext) -> None:
+        super().__init__(run)
+        self._prefix = b""
+        if self.case.mixed:
+            self._prefix = self.name.encode()
+            load = replace(self.case.load, mode=self.modes[0], value_bytes=0, timeout_ms=TIMEOUT_MS)
+            self.case = replace(self.case, ops=tuple(self.ops), load=load)
+        self.keys = sorted({op.key for op in self.ops})
+        self._clients = Clients(self.world, self.case, self._prefix)
+        self._ending: Ending | None = None
+        self._copies: Watch | None = None
+        if self.case.load.mode != "strong":
+            self._copies = Watch(self.world, lost=self.case.disks_lost, prefix=self._prefix)
+
+    @property
+    def done(self) -> bool:
+        return self._clients.done
+
+    def share(self, op: PlannedOp, node: NodeId) -> None:
+        (_, key, *values), db, mode = op.commands[0], database_of(op.key), MODES[op.mode]
+        end = self.run.meetings.begin(self.features[0], [stored_key(db, key)])
+
+        def send(request: Get | Put, then: Callable[[Call], None]) -> Call:
+            via = NodeId("") if self.case.routes(op) else node
+            call = self.run.call(via, request, b"%b%d" % (self._prefix, op.number))
+            call.on_done = then
+            self.run.records[op.key].calls.append(call)
+            return call
+
+        def write(read: Call) -> None:
+            if not (values and isinstance(read.result, Got)):
+                end()
+                return
+            put = Put(0, key, values[0], DEFAULT, mode, TIMEOUT_MS, author=TO_BE_NAMED, db=db)
+            if read.values:
+                put = replace(put, context=read.context.token)
+            if mode == STRONG:
+                put = replace(put, condition=Condition.MATCH if read.values else Condition.ABSENT)
+            call = send(replace(put, follow=mode != STRONG), end)
+            if put.condition == Condition.ABSENT or (read.values and read.result.register):
+                call.expects = shown(read)
+
+        send(Get(0, key, DEFAULT, mode, TIMEOUT_MS, follow=True, db=db), write)
+
+    def _on_disks(self) -> Ending:
+        final = self.world.final()
+        return Ending({key: final[key] for key in final if key.startswith(self._prefix)}, {}, [])
+
+    def settle(self) -> None:
+        self._ending = self._on_disks()  # before the reads, which would repair what they find
+
+    def check(self) -> None:
+        if self._copies is None:
+            read_registers(self.world, self.case, self.run.violations)
+            return
+        assert self._ending is not None
+        calls = {
+            key: _read_all(self.world, key) for key in sorted({*self._ending.final, *self.keys})
+        }
+        reads = {key: call.record for key, call in calls.items() if isinstance(call.result, Got)}
+        self._ending = self._ending._replace(last_reads=reads)
+        self._copies.stopped = True
+
+    def judgement(self) -> Judgement:
+        calls = [
+            call
+            for call in self.world.clients.calls
+            if (call.ask.prefix if isinstance(call.ask, Scan) else call.ask.key).startswith(
+                self._prefix
+            )
+        ]
+        ending = self._ending or self._on_disks()
+        if self._copies:
+            ending.broken.extend(self._copies.found)
+        if self.case.calm:
+            ending.broken.extend((*calm.failed_calls(calls), *calm.stale_values(calls)))
+        self.run.outcomes.update(self._clients.outcomes)
+        return conclude(self.case, calls, ending, Counter(), Counter()).judgement
+
+
+class RegisterWorkload(NativeWorkload):
+    """Native clients in mode `strong`, whose writes have conditions."""
+
+    name = "registers"
+    features = (Feature.CONDITION,)
+    modes = ("strong",)
+
+
+def _read_all(world: World, key: bytes) -> Call:
+    """Read a key from all its owners. An owner that has just returned is avoided for a moment, so
+    this is repeated until all answer.
+    """
+    end = world.now_ms + 2 * world.settings.avoid_ms
+    while True:
+        call = world.wait(world.get(key, world.owners(key)[0], r=ALL, client=JUDGE))
+        if isinstance(call.result, Got) or world.now_ms > end:
+            return call
+        world.run(100)
