@@ -1,6 +1,6 @@
 """`make test-calm`: seeds in which nothing breaks, judged by the stricter claims of a calm cluster.
 
-Half of them run the mixed workload, and the others each kind of client by itself.
+Half of them draw workloads that meet on shared keys, and the others each kind of client by itself.
 
     python -m bench.calm [COUNT [FIRST [JOBS]]]
 """

@@ -1,4 +1,4 @@
-"""What a campaign of the mixed workload has to reach. The list is derived from the product.
+"""What `make test-mixed` has to reach. The list is derived from the product.
 
 It has each command of kvctl that changes something, each setting that begins with `max_`, and each
 maximum in `kvnode/config` whose description says that a request beyond it is refused.

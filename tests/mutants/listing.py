@@ -158,7 +158,7 @@ def catcher_problem(catcher: str, sources: Mapping[str, str]) -> str:
     if is_seeds(catcher):
         good = re.fullmatch(
             r"[a-z-]+( (calm|rough|hostile|eventual|quorum|strong|redis|transactions|dynamodb|mixed"
-            r"|[0-9]+min))* [0-9]+\.\.[0-9]+",
+            r"|any|[0-9]+min))* [0-9]+\.\.[0-9]+",
             catcher,
         )
         return "" if good else f"{catcher}: a run of seeds ends in its range, as in `short 1..40`"

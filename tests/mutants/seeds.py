@@ -14,7 +14,7 @@ from bench.seeds import CONTENDED
 from kvctl.scenarios import simulating
 from kvnode.sim.cases.profiles import PROFILES
 from kvnode.sim.judge.check import Violation
-from kvnode.sim.presets import draw
+from kvnode.sim.presets import SOLO, draw
 from tests.harness.sim import short_registers as registers
 from tests.harness.sim import short_seeds as workload
 
@@ -38,10 +38,8 @@ def runner(words: list[str]) -> Callable[[int], list[Violation]]:
     assert kind == "simulate", words
     profile = next((word for word in how if word in PROFILES), "hostile")
     mode = next((word for word in how if word in ("quorum", "strong")), "eventual")
-    clients = next(
-        (word for word in how if word in ("redis", "transactions", "dynamodb", "mixed")), "native"
-    )
-    dense = {"seconds": 4, "rate": 32} if clients in ("transactions", "dynamodb", "mixed") else {}
+    clients = next((word for word in how if word in (*SOLO, "mixed", "any")), "native")
+    dense = {} if clients in ("native", "redis") else {"seconds": 4, "rate": 32}
     if mode == "strong":
         dense = {"seconds": CONTENDED.seconds, "rate": CONTENDED.rate}
     minutes = next((int(word.removesuffix("min")) for word in how if word.endswith("min")), 1)

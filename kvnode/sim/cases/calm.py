@@ -20,15 +20,13 @@ from kvnode.protocol import causes
 from kvnode.protocol.messages import Error, Failed, Got, Put, Scan, Scanned, Written
 from kvnode.protocol.types import Record, decode_record
 from kvnode.sim.judge.check import Violation
-from kvnode.sim.judge.history import Dot, Fate, dot_of
-from kvnode.sim.judge.transactions import Transaction
+from kvnode.sim.judge.history import Dot, dot_of
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.clock import Tenths
 
 CALM_OUTCOMES = {
     "answered": "a Redis command has its result",
     "watched": "a watched key has changed",
-    "restoring": "the cluster is being restored",
     "over_limit": "it is beyond one of the seed's tiny limits",
     "ok": "a DynamoDB call has its result",
     "retries": "its SDK has sent it again; only the last attempt counts",
@@ -41,16 +39,21 @@ CALM_OUTCOMES = {
 def failed_calls(calls: Iterable[Call]) -> Iterator[Violation]:
     """`nothing_fails` for native clients."""
     for call in calls:
-        request, reply = call.ask, call.result
-        if isinstance(reply, Failed):
-            if reply.cause in (causes.CLIENT_CLOSED, causes.RESTORE_UNFINISHED) or (
-                call.conditional and reply.error == Error.CONFLICT
-            ):
-                continue
-        elif reply is not None:
-            continue
-        key = b"" if isinstance(request, Scan) else request.key
-        yield Violation("nothing_fails", key, f"{request} ended with {reply}")
+        if call.result is None or (isinstance(call.result, Failed) and not is_excused(call)):
+            key = b"" if isinstance(call.ask, Scan) else call.ask.key
+            yield Violation("nothing_fails", key, f"{call.ask} ended with {call.result}")
+
+
+def is_excused(call: Call) -> bool:
+    """Whether a failure is to be expected. Without a mode, a context is a condition on a strong key,
+    and a hedge may turn its conflict into an unknown outcome (docs/limits.md "Rarer causes").
+    """
+    put, failed = call.ask, call.failed
+    if isinstance(put, Put) and put.condition and failed.error == Error.CONFLICT:
+        return True
+    if isinstance(put, Put) and put.context and failed.cause == causes.KEY_CHANGED:
+        return not put.condition
+    return failed.cause in (causes.CLIENT_CLOSED, causes.RESTORE_UNFINISHED)
 
 
 def is_overtaken(call: Call, calls: Iterable[Call]) -> bool:
@@ -78,14 +81,6 @@ def failed_commands(outcomes: Mapping[str, int]) -> Iterator[Violation]:
     for outcome, count in outcomes.items():
         if count and outcome not in CALM_OUTCOMES:
             yield Violation("nothing_fails", b"", f"{count} requests ended with {outcome}")
-
-
-def failed_transactions(transactions: Iterable[Transaction]) -> Iterator[Violation]:
-    """`nothing_fails` for Redis clients, one by one."""
-    for transaction in transactions:
-        if transaction.fate is not Fate.OK and transaction.told is not None:
-            text = f"{transaction.commands} ended with {transaction.told}"
-            yield Violation("nothing_fails", b"", text)
 
 
 def stale_values(calls: Iterable[Call]) -> Iterator[Violation]:
@@ -118,15 +113,15 @@ class Replacements:
         self._acknowledged: dict[bytes | None, Tenths] = {}
         self._seen_by: dict[Dot, Tenths] = {}
         blind = []
-        for call in sorted(writes, key=_end):
+        for call in sorted(writes, key=lambda call: call.ended):
             put = call.ask
             assert isinstance(put, Put)
-            self._acknowledged[put.args[0] if put.args else put.value] = _end(call)
+            self._acknowledged[put.args[0] if put.args else put.value] = call.ended
             for dot in call.saw:
-                self._seen_by.setdefault(dot, _end(call))
+                self._seen_by.setdefault(dot, call.ended)
             if not (put.context or put.siblings):
                 blind.append(call)
-        self._blind_ends = [_end(call) for call in blind]
+        self._blind_ends = [call.ended for call in blind]
         self._latest_begin = list(accumulate((call.invoked for call in blind), max, initial=0))
 
     def stale(self, record: Record, at: Tenths) -> Iterator[bytes]:
@@ -137,8 +132,3 @@ class Replacements:
             seen = self._seen_by.get(dot_of(version), at) < at
             if version.value is not None and (overwritten or seen):
                 yield version.value
-
-
-def _end(call: Call) -> Tenths:
-    assert call.replied is not None
-    return call.replied

@@ -17,6 +17,7 @@ from kvnode.config import Settings
 from kvnode.protocol import faults as inside
 from kvnode.protocol.ring import SPREAD
 from kvnode.protocol.types import ALL, DEFAULT, NodeId
+from kvnode.sim.judge.redis import Words
 
 ANY_NODE, AN_OWNER, EITHER = "any", "owner", "either"
 NATIVE, SHARED, DYNAMODB, GROUPS, CACHE = "native", "shared", "dynamodb", "groups", "cache"
@@ -80,10 +81,10 @@ class PlannedOp(Struct, frozen=True, kw_only=True):
     one is over.
     """
 
-    number: int
+    number: int = 0
     at_ms: int
-    client: str
-    kind: Kind
+    client: str = ""
+    kind: Kind = Kind.COMMANDS
     key: bytes
     mode: str = "eventual"
     count: int = DEFAULT
@@ -106,8 +107,8 @@ class PlannedOp(Struct, frozen=True, kw_only=True):
     """The workload that performs it; empty for the first one of its case."""
 
 
-class Load(Struct, frozen=True, kw_only=True):
-    """How much is asked for, and what."""
+class RequestMix(Struct, frozen=True, kw_only=True):
+    """How much is asked for, and what: in a case, and in the `[workload]` of a scenario."""
 
     clients: int = 8
     keys: int = 20
@@ -120,12 +121,17 @@ class Load(Struct, frozen=True, kw_only=True):
     scans: int = 2
     value_bytes: int = 0
     """Least length of a value."""
-    timeout_ms: int = 2_000
-    single: bool = True
-    """Whether operations with w=1 and r=1 are among those in mode `eventual`."""
     via: str = ANY_NODE
     """`any`: operations go to a node drawn by their number. `owner`: they go where the client
     library sends them, which also retries. `either`: half of them go each way."""
+
+
+class Load(RequestMix, frozen=True, kw_only=True):
+    """The requests of a case."""
+
+    timeout_ms: int = 2_000
+    single: bool = True
+    """Whether operations with w=1 and r=1 are among those in mode `eventual`."""
 
 
 class Reshape(Struct, frozen=True, kw_only=True):
@@ -231,39 +237,32 @@ def plan(rng: Random, load: Load, lasts_ms: int) -> tuple[PlannedOp, ...]:
 
 
 def _one(rng: Random, load: Load, number: int, at_ms: int, kind: Kind) -> PlannedOp:
-    if load.mode == "strong":
-        return _strong(rng, load, number, at_ms, kind)
+    """Registers are not scanned, and have neither W nor siblings. Half of their writes have a condition."""
     free = load.single and load.mode == "eventual"
-    reads = kind in (Kind.GET, Kind.SCAN)
-    count = rng.choice((DEFAULT, DEFAULT, 1, ALL)) if free else DEFAULT
-    return PlannedOp(
+    op = PlannedOp(
         number=number,
         at_ms=at_ms,
+        count=rng.choice((DEFAULT, DEFAULT, 1, ALL)) if free else DEFAULT,
         client=f"c{rng.randrange(load.clients)}",
         kind=kind,
         key=b"k%d" % rng.randrange(load.keys),
         mode=load.mode,
-        count=count,
-        informed=rng.randrange(10) < 8,
-        keeps_siblings=not reads and kind is Kind.PUT and rng.randrange(20) == 0,
-        via=rng.getrandbits(30),
     )
+    if load.mode == "strong":
+        condition = rng.choice(("", "", "", "match", "match", "absent"))
+        op = replace(op, kind=Kind.GET if kind is Kind.SCAN else kind, condition=condition)
+    else:
+        informed = rng.randrange(10) < 8
+        op = replace(
+            op, informed=informed, keeps_siblings=kind is Kind.PUT and not rng.randrange(20)
+        )
+    return replace(op, via=rng.getrandbits(30))
 
 
-def _strong(rng: Random, load: Load, number: int, at_ms: int, kind: Kind) -> PlannedOp:
-    """An operation in mode `strong`. Registers are not scanned, and have neither W nor siblings.
-    Half of the writes have a condition.
-    """
-    return PlannedOp(
-        number=number,
-        at_ms=at_ms,
-        client=f"c{rng.randrange(load.clients)}",
-        kind=Kind.GET if kind is Kind.SCAN else kind,
-        key=b"k%d" % rng.randrange(load.keys),
-        mode="strong",
-        condition=rng.choice(("", "", "", "match", "match", "absent")),
-        via=rng.getrandbits(30),
-    )
+def packet_op(rng: Random, at_ms: int, client: str, key: bytes, *commands: Words) -> PlannedOp:
+    """Commands for a random node. `Case.plus` gives the operation its number."""
+    via = rng.getrandbits(30)
+    return PlannedOp(at_ms=at_ms, client=client, key=key, commands=commands, via=via)
 
 
 def keep(case: Case, faults: set[int], ops: set[int]) -> Case:

@@ -120,7 +120,6 @@ def judge_registers(calls: Sequence[Call], *, needs_writes: bool = True) -> Judg
         failed=refused,
         linearizable=None if unjudged else not violations,
         registers=len(registers),
-        shortest=min(map(len, registers.values()), default=0),
     )
 
 

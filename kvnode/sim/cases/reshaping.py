@@ -8,7 +8,8 @@ watch looks at each new ring, and once a simulated second. Never: helps a node, 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
+from functools import partial
 
 from kvnode.core.placement.plan import plan_of
 from kvnode.core.values.versions import Held
@@ -43,7 +44,6 @@ PATIENCE_MS = 3_000
 TRIES_MAX = 40
 WATCH_MS = 1_000
 OPERATOR = b"operator"
-KINDS = {"join": ChangeKind.JOIN, "leave": ChangeKind.LEAVE, "replace": ChangeKind.REPLACE}
 
 
 class Operators:
@@ -73,22 +73,18 @@ class Operators:
         world, ring = self._world, self._world.ring
         if self._over or not tries or self._done(ring, change):
             return
-        self._later(change, tries - 1)
+        world.timeline.after(tenths(self._rng.randint(*AGAIN_MS)), self._try, change, tries - 1)
         members = [member.id for member in ring.members if world.serves(member.id)]
         if not members or not self._bearable(ring, change):
             return
-        via = self._rng.choice(members)
+        via, rid = self._rng.choice(members), world.clients.next_number()
         if change.kind == "cancel":
-            self._ask(
-                via, CancelMoves(self._rid(), PATIENCE_MS), lambda told: self._told(change, told)
-            )
-            return
-        stage: ClientRequest
-        if change.kind == "regroup":
-            stage = StageRegroup(self._rid(), change.keep)
+            self._ask(via, change, CancelMoves(rid, PATIENCE_MS))
+        elif change.kind == "regroup":
+            self._ask(via, change, StageRegroup(rid, change.keep))
         else:
-            stage = StageChange(self._rid(), KINDS[change.kind], NodeId(change.node), change.new)
-        self._ask(via, stage, lambda told: self._staged(via, change, told))
+            kind = ChangeKind[change.kind.upper()]
+            self._ask(via, change, StageChange(rid, kind, NodeId(change.node), change.new))
 
     def _done(self, ring: Ring, change: Reshape) -> bool:
         if change.keep is not None:
@@ -103,26 +99,16 @@ class Operators:
     def _bearable(self, ring: Ring, change: Reshape) -> bool:
         return change.kind != "leave" or len(ring.members) - len(ring.leaving) > ring.n
 
-    def _later(self, change: Reshape, tries: int) -> None:
-        self._world.timeline.after(tenths(self._rng.randint(*AGAIN_MS)), self._try, change, tries)
+    def _ask(self, via: NodeId, change: Reshape, request: ClientRequest) -> None:
+        self._world.clients.question(OPERATOR, via, request, partial(self._on_reply, via, change))
 
-    def _rid(self) -> int:
-        return self._world.clients.next_number()
-
-    def _ask(self, via: NodeId, ask: ClientRequest, then: Callable[[Message], None]) -> None:
-        self._world.clients.question(OPERATOR, via, ask, then)
-
-    def _staged(self, via: NodeId, change: Reshape, told: Message) -> None:
-        if isinstance(told, StagedNow):
-            self._ask(via, AskPlan(self._rid()), lambda told: self._planned(via, change, told))
-
-    def _planned(self, via: NodeId, change: Reshape, told: Message) -> None:
-        if isinstance(told, Planned) and not told.plan.problem:
-            commit = CommitPlan(self._rid(), told.plan.id, PATIENCE_MS)
-            self._ask(via, commit, lambda told: self._told(change, told))
-
-    def _told(self, change: Reshape, told: Message) -> None:
-        if isinstance(told, Committed):
+    def _on_reply(self, via: NodeId, change: Reshape, reply: Message) -> None:
+        rid = self._world.clients.next_number
+        if isinstance(reply, StagedNow):
+            self._ask(via, change, AskPlan(rid()))
+        elif isinstance(reply, Planned) and not reply.plan.problem:
+            self._ask(via, change, CommitPlan(rid(), reply.plan.id, PATIENCE_MS))
+        elif isinstance(reply, Committed):
             self.counts[change.kind] += 1
 
 
@@ -130,7 +116,7 @@ Copies = dict[tuple[NodeId, NodeId], Held]
 """The copies of one key, by place and holder.
 
 A place belongs to an owner, or to the node for which a hint is kept. A node may hold two: its own
-as a new owner, and one as a stand-in for another (seed 600135)."""
+as a new owner, and one as a stand-in for another."""
 
 Places = dict[NodeId, list[Record]]
 """The copies of one key in each place."""
@@ -244,7 +230,7 @@ class Watch:
         """In how many places a write should be: as many as acknowledged it, but no more than its
         key has had owners since.
 
-        Operators are warned, but may leave fewer members than n (seed 7006017).
+        Operators are warned, but may leave fewer members than n.
         """
         partition = partition_of(key, self._world.ring.q)
         owners = (
@@ -311,7 +297,7 @@ class Watch:
     def _shows(self, key: bytes, record: Record, dot: Dot) -> bool:
         """Whether a record shows a version or covers it, at once or through versions that were
         there. The receipt of a repeated write may name its author and number, which the author's
-        later writes cover by their own names (seed 200016).
+        later writes cover by their own names.
         """
         actor, time = dot
         for version in record:

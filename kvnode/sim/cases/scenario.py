@@ -24,6 +24,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
+from collections.abc import Sequence
 from random import Random
 from typing import Any, TypeVar
 
@@ -46,6 +47,7 @@ from kvnode.sim.cases.case import (
     Case,
     Load,
     PlannedFault,
+    RequestMix,
     Reshape,
     plan,
 )
@@ -63,30 +65,13 @@ NODES_MAX, SECONDS_MAX, OPS_MAX, FAULTS_MAX = 64, 86_400, 5_000_000, 100_000
 class ScenarioWrong(Exception):
     """The file is no valid scenario."""
 
-    def __init__(self, why: str, place: int | None = None) -> None:
-        super().__init__(why)
-        self.place = place
-        """Place of the fault that is wrong, if it is a fault."""
 
+class WorkloadTable(RequestMix, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """`[workload]`."""
 
-class WorkloadTable(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """`[workload]`: see `Load` in `case.py`."""
-
-    keys: int = 20
-    clients: int = 8
-    rate: int = 20
-    mode: str = "eventual"
-    via: str = ANY_NODE
-    """`any`: each operation goes to a node drawn by the seed. `owner`: it goes where the client
-    library would send it."""
     mixed_counts: bool = True
     """In mode `eventual`: whether R and W of one and of all are used, too. Otherwise they are
     always a majority."""
-    gets: int = 50
-    puts: int = 43
-    deletes: int = 5
-    scans: int = 2
-    value_bytes: int = 0
     timeout: str = "2s"
 
 
@@ -171,21 +156,14 @@ def parse(text: str) -> Scenario:
     if "n" not in raw and scenario.n > scenario.nodes:
         scenario = msgspec.structs.replace(scenario, n=scenario.nodes)
     lines = [number for number, line in enumerate(text.splitlines(), 1) if _FAULT.match(line)]
-    for place, one in enumerate(listed):
-        where = (
-            f"line {lines[place]}, " if len(lines) == len(listed) else ""
-        ) + f"fault {place + 1}"
-        fault = _read(one, Break, where)
-        scenario = msgspec.structs.replace(scenario, fault=(*scenario.fault, fault))
-    problem = _problem(scenario)
-    if problem:
+    places = [f"fault {place}" for place in range(1, len(listed) + 1)]
+    if len(lines) == len(listed):
+        places = [f"line {line}, {place}" for line, place in zip(lines, places, strict=True)]
+    faults = tuple(_read(table, Break, where) for table, where in zip(listed, places, strict=True))
+    scenario = msgspec.structs.replace(scenario, fault=faults)
+    if problem := _problem(scenario):
         raise ScenarioWrong(problem)
-    try:
-        case_of(scenario, "checked")  # the words of faults are judged where they are used
-    except ScenarioWrong as error:
-        if error.place is None or len(lines) != len(listed):
-            raise
-        raise ScenarioWrong(f"line {lines[error.place]}, {error}") from error
+    case_of(scenario, "checked", places=places)  # faults are validated where they are drawn
     return scenario
 
 
@@ -271,7 +249,9 @@ def _problem(s: Scenario) -> str:
 # ---- to a case ---------------------------------------------------------------------------------
 
 
-def case_of(scenario: Scenario, name: str, seed: int | None = None) -> Case:
+def case_of(
+    scenario: Scenario, name: str, seed: int | None = None, places: Sequence[str] = ()
+) -> Case:
     """The case of a scenario, drawn from its seed or from `seed`. Raises `ScenarioWrong`."""
     seed = scenario.seed if seed is None else seed
     load, lasts_ms = scenario.workload, scenario.seconds * 1_000
@@ -281,27 +261,16 @@ def case_of(scenario: Scenario, name: str, seed: int | None = None) -> Case:
         try:
             faults += _faults(rng, wanted, scenario)
         except ScenarioWrong as error:
-            raise ScenarioWrong(f"fault {place + 1} ({wanted.kind}): {error}", place) from error
+            where = places[place] if places else f"fault {place + 1}"
+            raise ScenarioWrong(f"{where} ({wanted.kind}): {error}") from error
     faults.sort(key=lambda fault: fault.at_ms)
     # Where a disk is lost, one copy is no promise.
     lost = any(fault.kind == "wipe" for fault in faults) or any(
         one.kind == "replace" for one in scenario.change
     )
     single = load.mixed_counts and not lost
-    asked = Load(
-        clients=load.clients,
-        keys=load.keys,
-        rate=load.rate,
-        mode=load.mode,
-        gets=load.gets,
-        puts=load.puts,
-        deletes=load.deletes,
-        scans=load.scans,
-        value_bytes=load.value_bytes,
-        timeout_ms=_time(load.timeout),
-        single=single,
-        via=load.via,
-    )
+    mix = {name: getattr(load, name) for name in RequestMix.__struct_fields__}
+    asked = Load(**mix, timeout_ms=_time(load.timeout), single=single)
     return Case(
         name=name,
         seed=seed,

@@ -110,7 +110,9 @@ def _with_sizes(rng: Random, case: Case) -> Case:
                 limits.pop("max_transaction_bytes", None)
             return replace(case, size_limits=tuple(limits.items()))
         case 2:
-            return replace(case, charges=True)
+            # Further clients may overload such slow nodes, and in a calm run nothing may fail.
+            busy = any(op.workload for op in case.ops)
+            return replace(case, charges=not (case.calm and busy))
         case 3:
             return replace(
                 case,

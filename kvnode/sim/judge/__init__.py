@@ -14,7 +14,5 @@ transactions.py a small Redis of several keys, and transactions as their clients
 notifications.py  subscribers and waiters
 jobs.py         the elements of large collections; `pages.py` their stored pages
 groups.py       a consumer group delivers each entry, and only once as new
-caches.py       no value of a cache comes back
 refusals.py     a request beyond a size limit changes nothing
-cycles.py       list-append histories have no cycle of dependencies
 """

@@ -26,7 +26,7 @@ from msgspec import Struct
 from kvnode.protocol.types import Record
 from kvnode.sim.judge import claims, visibility
 from kvnode.sim.judge.history import Fate, Op, dot_of
-from kvnode.sim.judge.story import KeyStory, Replicas, merged
+from kvnode.sim.judge.story import KeyStory, Replicas
 
 TEXTS_MAX = 20
 """Violations reported for one claim and key. A broken store breaks a claim everywhere, and to list
@@ -68,8 +68,6 @@ class Judgement(Struct, frozen=True, kw_only=True):
     """The verdict on mode `strong`; None where it was not judged."""
     registers: int = 0
     """Registers whose histories were judged."""
-    shortest: int = 0
-    """Number of operations in the shortest of them."""
 
     @property
     def passed(self) -> bool:
@@ -94,7 +92,6 @@ def combined(parts: Sequence[Judgement]) -> Judgement:
         max_siblings=max((part.max_siblings for part in parts), default=0),
         linearizable=None if undecided else all(ordered),
         registers=sum(part.registers for part in parts),
-        shortest=min((part.shortest for part in parts if part.registers), default=0),
     )
 
 
@@ -112,11 +109,7 @@ def check(
     acknowledged may be gone with the only disk that had it, and an owner may have lost a write that
     it had just acknowledged.
     """
-    return [
-        violation
-        for story in stories(history, final, last_reads or {}, disks_lost=disks_lost)
-        for violation in _violations(story, last_reads)
-    ]
+    return judge(history, final, last_reads or {}, disks_lost=disks_lost).violations
 
 
 def judge(
@@ -135,16 +128,19 @@ def judge(
     reads and scans without an answer, which a history does not contain.
     """
     found: list[Violation] = []
-    lost = stale = siblings = 0
+    stale = siblings = 0
     unjudged = []
-    for story in stories(history, final, last_reads, disks_lost=disks_lost):
+    by_key: dict[bytes, list[Op]] = {key: [] for key in final}
+    for op in history:
+        by_key.setdefault(op.key, []).append(op)
+    for key, ops in sorted(by_key.items()):
+        shown = last_reads.get(key, ())
+        story = KeyStory(key, ops, final.get(key, {}), shown, disks_lost=disks_lost)
         if story.key not in last_reads:
             unjudged.append(f"{story.key!r} was not read in the end")
-        mine = list(_violations(story, last_reads))
-        found += mine
-        lost += sum(v.claim in LOST for v in mine)
+        found += _violations(story, was_read=key in last_reads)
         stale += visibility.stale_reads(story)
-        siblings = max(siblings, *(_live(op.shown) for op in story.reads), 0)
+        siblings = max([siblings, *(_live(op.shown) for op in story.reads)])
     writes = [op for op in history if not op.reads]
     acknowledged = sum(op.outcome is Fate.OK for op in writes)
     if needs_writes and writes and not acknowledged:
@@ -156,53 +152,23 @@ def judge(
         acknowledged=acknowledged,
         indeterminate=sum(op.outcome is Fate.UNKNOWN for op in history),
         failed=sum(op.outcome is Fate.FAILED for op in history) + silent,
-        lost=lost,
+        lost=sum(violation.claim in LOST for violation in found),
         stale_reads=stale,
         max_siblings=siblings,
     )
 
 
-def stories(
-    history: Sequence[Op],
-    final: Mapping[bytes, Replicas],
-    last_reads: Mapping[bytes, Record],
-    *,
-    disks_lost: bool = False,
-) -> Iterator[KeyStory]:
-    """The story of each key, ordered by key."""
-    by_key: dict[bytes, list[Op]] = {}
-    for op in history:
-        by_key.setdefault(op.key, []).append(op)
-    for key in sorted(by_key | dict(final)):
-        yield KeyStory(
-            key,
-            by_key.get(key, ()),
-            final.get(key, {}),
-            last_reads.get(key, ()),
-            disks_lost=disks_lost,
-        )
-
-
-def _violations(story: KeyStory, last_reads: Mapping[bytes, Record] | None) -> Iterator[Violation]:
-    for name, claim in CLAIMS.items():
+def _violations(story: KeyStory, *, was_read: bool) -> Iterator[Violation]:
+    for name, claim in (CLAIMS | IN_THE_END if was_read else CLAIMS).items():
         yield from (Violation(name, story.key, text) for text in islice(claim(story), TEXTS_MAX))
-    if last_reads is not None and story.key in last_reads:
-        yield from (
-            Violation("merge_is_read", story.key, t)
-            for t in _merge_is_read(story, last_reads[story.key])
-        )
-        for name, claim in IN_THE_END.items():
-            yield from (
-                Violation(name, story.key, text) for text in islice(claim(story), TEXTS_MAX)
-            )
 
 
 def _live(record: Record) -> int:
     return sum(version.value is not None for version in record)
 
 
-def _merge_is_read(story: KeyStory, shown: Record) -> Iterator[str]:
-    dots = {dot_of(version) for version in shown}
+def _merge_is_read(story: KeyStory) -> Iterator[str]:
+    dots = {dot_of(version) for version in story.last_shown}
     if dots != story.final:
         yield f"all owners together hold {sorted(story.final)}, a read of all showed {sorted(dots)}"
 
@@ -235,10 +201,9 @@ CLAIMS: dict[str, Claim] = {
     )
 }
 IN_THE_END: dict[str, Claim] = {
+    "merge_is_read": _merge_is_read,
     "deletes_stay": claims.deletes_stay,
     "overwritten_stays": claims.overwritten_stays,
     "replicas_agree": _replicas_agree,
 }
 """Claims about the end of a run, once all is mended and quiet."""
-
-__all__ = ["Judgement", "Violation", "check", "judge", "merged", "stories"]

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from kvnode.protocol.authors import Name
 from kvnode.protocol.types import Actor, Past, Record, Time
 from kvnode.sim.judge.history import NAMELESS, Dot, Fate, Op, dot_of, name_of
-from kvnode.sim.judge.story import KeyStory, Sighting, Writers, covers, raise_to
+from kvnode.sim.judge.story import KeyStory, Writers, covers, raise_to
 
 
 def one_dot_one_value(story: KeyStory) -> Iterator[str]:
@@ -236,8 +236,4 @@ def siblings_are_concurrent(story: KeyStory) -> Iterator[str]:
                 saw |= {dot for dot in writer.saw if covers(writer.given, dot)}
         for v in record:
             if covers(covered, dot_of(v)) or dot_of(v) in saw:
-                known = Sighting(dot_of(v), v.past, v.value, where)
-                yield (
-                    f"{known.value!r} ({known.dot}), {where}, stands beside one that was written "
-                    f"over it"
-                )
+                yield f"{v.value!r} ({dot_of(v)}), {where}, is a sibling of its own successor"

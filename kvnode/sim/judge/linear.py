@@ -10,7 +10,6 @@ done later.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -19,6 +18,7 @@ from kvnode.sim.judge.search import FOREVER, STEPS_MAX, Interval, Model, Search,
 
 ANY = b"\0any"
 """Stands for the expected value of a put that has no condition."""
+RegisterState = tuple[bytes | None]
 UNSEEN = b"\0unseen"
 
 
@@ -59,20 +59,14 @@ def linearizable(history: Iterable[RegisterOp], most: int = STEPS_MAX) -> bool |
         return None
 
 
-class RegisterState(NamedTuple):
-    """What a register holds."""
-
-    value: bytes | None
-
-
 class RegisterModel(Model[RegisterOp, RegisterState]):
     """One register."""
 
-    initial = RegisterState(None)
+    initial = (None,)
 
     def apply(self, op: RegisterOp, state: RegisterState) -> RegisterState | None:
-        allowed, value = step(op, state.value)
-        return RegisterState(value) if allowed else None
+        allowed, value = step(op, *state)
+        return (value,) if allowed else None
 
     def useful(
         self,

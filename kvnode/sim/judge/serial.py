@@ -4,7 +4,8 @@ Promises: the order respects the order within a packet. A refused transaction is
 Never: takes a failed shortcut for a violation.
 
 Values that begin nothing that was read differ only by their lengths, so unknown appends are not tried
-in every order.
+in every order. If a history only appends, its last read gives the order of the writes to each key
+(Kingsbury and Alvaro 2020), so such a value ends a prefix at once.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from contextlib import suppress
 from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.redis import SECOND
 from kvnode.sim.judge.search import FOREVER, STEPS_MAX, Interval, Model, Search, TooMuch
-from kvnode.sim.judge.transactions import Store, Transaction, expired, is_number, replay
+from kvnode.sim.judge.transactions import READS, Store, Transaction, expired, is_number, replay
 
 LIKELY_WITHIN = 2 * SECOND
 """An unknown transaction seldom takes effect later than this after its client has stopped waiting."""
@@ -50,6 +51,7 @@ class RedisModel(Model[Transaction, Store]):
         self.initial = {}
         self._read = sorted({*_values_in([[t.told, *t.watched.values()] for t in history])})
         self._counts = any(words[0].startswith(b"INCR") for t in history for words in t.commands)
+        self._final = _final_values(history)
 
     def intervals(self, history: Sequence[Transaction], within: int) -> list[Interval[Transaction]]:
         """`within` is for how long after its end an unknown transaction may take effect."""
@@ -67,7 +69,11 @@ class RedisModel(Model[Transaction, Store]):
         return list(intervals.values())
 
     def apply(self, op: Transaction, state: Store) -> Store | None:
-        return replay(op, state)
+        after = replay(op, state)
+        for key, final in self._final.items():
+            if after and key in after and not final.startswith(after[key].data):
+                return None
+        return after
 
     def expiries(self, state: Store, now: int) -> Iterator[Store]:
         return (expired(state, key) for key, value in state.items() if value.ends[0] <= now)
@@ -99,6 +105,19 @@ class RedisModel(Model[Transaction, Store]):
             else:
                 commands.append((name, key, *args))
         return tuple(commands), tuple(transaction.watched.items()), transaction.ends
+
+
+def _final_values(history: Sequence[Transaction]) -> dict[bytes, bytes]:
+    """What an MGET has found that began after all else, if the only writes are appends."""
+    if not history or any(w[0] not in (*READS, b"APPEND") for t in history for w in t.commands):
+        return {}
+    *earlier, last = history
+    match last.commands, last.told:
+        case [(b"MGET", *keys)], [list(values)] if all(t.ended < last.invoked for t in earlier):
+            return {
+                k: v if isinstance(v, bytes) else b"" for k, v in zip(keys, values, strict=True)
+            }
+    return {}
 
 
 def _values_in(reply: object) -> Iterator[bytes]:

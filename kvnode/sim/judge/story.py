@@ -68,6 +68,7 @@ class KeyStory:
         self.last_shown = last_shown
         self.disks_lost = disks_lost
         self.key = key
+        self.ops = ops
         self.writes = [op for op in ops if not op.reads]
         self.reads = [op for op in ops if op.reads]
         self.replicas = replicas
@@ -228,16 +229,10 @@ def _sightings(writes: list[Op], reads: list[Op], replicas: Replicas) -> Iterato
     for op in reads:
         for v in op.shown:
             hidden = v.value is None and any(stands_over(other, v) for other in op.shown)
-            yield Sighting(
-                dot=dot_of(v),
-                past=v.past,
-                value=v.value,
-                where=f"shown by {op.number}",
-                name=name_of(v),
-                hidden=hidden,
-            )
+            yield _sighting(v, f"shown by {op.number}")._replace(hidden=hidden)
     for owner, record in replicas.items():
-        for v in record:
-            yield Sighting(
-                dot=dot_of(v), past=v.past, value=v.value, where=f"held by {owner}", name=name_of(v)
-            )
+        yield from (_sighting(v, f"held by {owner}") for v in record)
+
+
+def _sighting(v: Version, where: str) -> Sighting:
+    return Sighting(dot=dot_of(v), past=v.past, value=v.value, where=where, name=name_of(v))

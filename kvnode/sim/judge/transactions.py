@@ -42,6 +42,7 @@ FORGET = b"FORGET"
 ENDED = b"\0"
 """Before a key, in a store: the value that has expired under that key."""
 NO_SUCH_KEY = ErrorReply("ERR no such key")
+OF_MODE = causes.EVENTUAL_KEY, causes.STRONG_KEY
 
 
 class Value(NamedTuple):
@@ -123,7 +124,7 @@ def is_answer(reply: Reply) -> bool:
     """
     if not isinstance(reply, ErrorReply):
         return True
-    if reply in (NO_SUCH_KEY, NO_NUMBER) or causes.EVENTUAL_KEY.appears_in(reply.text):
+    if reply in (NO_SUCH_KEY, NO_NUMBER) or any(cause.appears_in(reply.text) for cause in OF_MODE):
         return True
     return not reply.text.startswith((*MAYBE_DONE, *NOT_DONE, "EXECABORT"))
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from bisect import bisect_right, insort
 from collections.abc import Iterator, Sequence
+from itertools import groupby
 from typing import NamedTuple
 
 from kvnode.protocol.types import Actor, Past, Record, Time
@@ -77,53 +78,44 @@ def moments(ops: Sequence[Op]) -> list[Moment]:
     return sorted(found, key=lambda moment: (moment.at, moment.over, moment.op.number))
 
 
-def quorum_reads_see(story: KeyStory) -> Iterator[str]:
-    """A `quorum` read shows, or has covered, every write acknowledged in that mode before it
-    began.
-    """
+def missed(
+    story: KeyStory, ops: Sequence[Op], *, reads_count: bool = False
+) -> Iterator[tuple[Op, Iterator[tuple[Dot, int]]]]:
+    """Each read, with what it has not seen of earlier writes, or of what earlier reads showed."""
     expected = Expected(story)
-    for _, over, op in moments([op for op in (*story.writes, *story.reads) if op.quorum]):
-        if op.dot is not None:
+    for _, over, op in moments(ops):
+        if not over:
+            yield op, expected.missing(op.shown)
+        elif op.dot is not None:
             expected.add(op.dot, op.number)
-        elif op.reads and not over:
-            for dot, number in expected.missing(op.shown):
-                value = story.versions[dot].value
-                yield (
-                    f"read {op.number} does not see {value!r}, acknowledged as {number} before it "
-                    f"began"
-                )
+        elif reads_count:
+            for dot in map(dot_of, op.shown):
+                expected.add(dot, op.number)
+
+
+def _unseen(story: KeyStory, ops: Sequence[Op], *, reads_count: bool = False) -> Iterator[str]:
+    for read, missing in missed(story, [op for op in ops if op.quorum], reads_count=reads_count):
+        for dot, number in missing:
+            yield (
+                f"read {read.number} of {read.client} does not see {story.versions[dot].value!r}, "
+                f"which operation {number} had {'read' if reads_count else 'written'} before"
+            )
+
+
+def quorum_reads_see(story: KeyStory) -> Iterator[str]:
+    """A `quorum` read shows or covers every write that was acknowledged in that mode before."""
+    return _unseen(story, story.ops)
 
 
 def read_your_writes(story: KeyStory) -> Iterator[str]:
     """A `quorum` read sees what its own client was told was written in that mode."""
-    mine: dict[str, Expected] = {}
-    for _, over, op in moments([op for op in (*story.writes, *story.reads) if op.quorum]):
-        expected = mine.setdefault(op.client, Expected(story))
-        if op.dot is not None:
-            expected.add(op.dot, op.number)
-        elif op.reads and not over:
-            for dot, number in expected.missing(op.shown):
-                value = story.versions[dot].value
-                yield (
-                    f"read {op.number} of {op.client} does not see its own write {number}, "
-                    f"{value!r}"
-                )
+    for _, own in groupby(sorted(story.ops, key=lambda op: op.client), lambda op: op.client):
+        yield from _unseen(story, list(own))
 
 
 def monotonic_reads(story: KeyStory) -> Iterator[str]:
     """A `quorum` read sees what any earlier one saw, because that was written back."""
-    expected = Expected(story)
-    for _, over, op in moments([op for op in story.reads if op.quorum]):
-        if over:
-            for dot in map(dot_of, op.shown):
-                expected.add(dot, op.number)
-        else:
-            for dot, number in expected.missing(op.shown):
-                value = story.versions[dot].value
-                yield (
-                    f"read {op.number} of {op.client} does not see {value!r}, which read {number} "
-                    f"showed before"
-                )
+    return _unseen(story, story.reads, reads_count=True)
 
 
 def deletes_are_seen(story: KeyStory) -> Iterator[str]:
@@ -142,10 +134,4 @@ def deletes_are_seen(story: KeyStory) -> Iterator[str]:
 
 def stale_reads(story: KeyStory) -> int:
     """How many reads missed a write that had been acknowledged, in any mode, before they began."""
-    expected, stale = Expected(story), 0
-    for _, over, op in moments((*story.writes, *story.reads)):
-        if op.dot is not None:
-            expected.add(op.dot, op.number)
-        elif op.reads and not over:
-            stale += next(expected.missing(op.shown), None) is not None
-    return stale
+    return sum(any(missing) for _, missing in missed(story, story.ops))

@@ -7,7 +7,6 @@ no_lost_write       the keys that nobody uses in the second stage come back as t
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from functools import partial
 
 import msgspec
@@ -21,7 +20,6 @@ from kvnode.protocol.redis.databases import split_key
 from kvnode.protocol.types import DEFAULT, EVENTUAL, QUORUM, STRONG, NodeId
 from kvnode.sim.cases.case import SHARED, Case, PlannedFault, PlannedOp, Reshape
 from kvnode.sim.cases.profiles import PROFILES
-from kvnode.sim.judge.check import Violation
 from kvnode.sim.workloads.base import HEALS_WITHIN_MS, RunContext, Workload, node_for
 from kvnode.sim.workloads.features import Feature
 from kvnode.sim.workloads.history import MergedKey, TimedBackup
@@ -29,7 +27,7 @@ from kvnode.sim.workloads.nemesis import Nemesis
 from kvnode.sim.workloads.shared.clients import SharedClients
 from kvnode.sim.workloads.shared.plan import BESIDE_MERGE, RESTORED_FROM_MS, Act, stored_keys
 from kvnode.sim.world.clock import START, derive, millis, tenths
-from kvnode.sim.world.world import NoProgress, World
+from kvnode.sim.world.world import NoProgress
 
 CLIENT = b"restore-reader"
 EVERY_MS, TIMEOUT_MS = 100, 1_000
@@ -38,15 +36,13 @@ AGAIN_MS, RESTORES_WITHIN_MS = 300, 180_000
 
 
 def back_up(run: RunContext) -> None:
-    """Try to take a backup, and show it to all workloads."""
+    """Try to take a backup."""
     end = run.meetings.begin(Feature.BACKUP, [key for each in run.workloads for key in each.keys])
     backup = run.tools.backup(run.world)
     end()
     run.outcomes["backups" if backup else "backups_failed"] += 1
     if backup:
         run.backups.append(backup)
-        for workload in run.workloads:
-            workload.check_backup(backup)
 
 
 class BackupOperator(Workload):
@@ -123,6 +119,9 @@ class RestoreOperator(Workload):
     def __init__(self, run: RunContext) -> None:
         super().__init__(run)
         self._due: PlannedOp | None = None
+        self.rng = derive(self.case.seed, "restore reader")
+        self._loading = False
+        self._ended = False
 
     def before_restore(self) -> None:
         world = self.world
@@ -158,7 +157,7 @@ class RestoreOperator(Workload):
         run, world, entries = self.run, self.world, self.run.backups[-1].entries
         began = world.timeline.now
         end = run.meetings.begin(Feature.RESTORE, [entry.key for entry in entries])
-        reader = RestoreReader(world, stored_keys(run.groups))
+        self._read()
         while why := run.tools.restore(world, entries, interrupted_after):
             if world.timeline.now - began >= tenths(RESTORES_WITHIN_MS):
                 raise NoProgress(f"the restore does not end: {why}")
@@ -170,9 +169,34 @@ class RestoreOperator(Workload):
             if causes.CLUSTER_NOT_EMPTY.appears_in(why) or causes.RESTORE_NOT_EMPTY.appears_in(why):
                 self._flush()
         end()
-        run.violations += reader.conclude()
+        self._ended = True
         run.outcomes["restored_keys"] += len(entries)
         run.restored = TimedBackup(entries, began, world.timeline.now)
+
+    def _is_partial(self) -> bool:
+        for machine in self.world.nodes.values():
+            if fact := machine.disk.fact(RESTORE):
+                progress = msgspec.msgpack.decode(fact, type=RestoreProgress)
+                self._loading |= progress.loading
+                self._ended |= progress.loading and progress.finished
+        return self._loading and not self._ended
+
+    def _read(self) -> None:
+        """Read through every node, member or not."""
+        world = self.world
+        if self._is_partial():
+            for node in filter(world.serves, world.nodes):
+                db, key = split_key(self.rng.choice(stored_keys(self.run.groups)))
+                r, mode = self.rng.choice(READS)
+                get = Get(world.clients.next_number(), key, r, mode, TIMEOUT_MS, db=db)
+                world.clients.question(CLIENT, node, get, partial(self._on_reply, node, get))
+        if not self._ended:
+            world.timeline.after(tenths(EVERY_MS), self._read)
+
+    def _on_reply(self, node: NodeId, get: Get, reply: Message) -> None:
+        if isinstance(reply, Got) and self._is_partial():
+            text = f"{node} has served {get} during the restore"
+            self.fail("restore_is_atomic", get.key, text)
 
     def finish(self) -> None:
         run = self.run
@@ -191,45 +215,3 @@ def _lasting(backup: TimedBackup, keys: set[bytes]) -> set[tuple[bytes, bytes]]:
         for version in (entry.register, *entry.siblings)
         if entry.key in keys and version and version.value and not version.expires_at
     }
-
-
-class RestoreReader:
-    """A client that reads through every node, member or not, during one restore."""
-
-    def __init__(self, world: World, keys: Sequence[bytes]) -> None:
-        self._world = world
-        self._keys = keys
-        self._rng = derive(world.seed, "restore reader")
-        self._loading = False
-        self._ended = False
-        self._violations: list[Violation] = []
-        self._read()
-
-    def conclude(self) -> list[Violation]:
-        """Stop reading. Returns the first read that was served, if any was."""
-        self._ended = True
-        return self._violations[:1]
-
-    def _is_partial(self) -> bool:
-        for machine in self._world.nodes.values():
-            if fact := machine.disk.fact(RESTORE):
-                progress = msgspec.msgpack.decode(fact, type=RestoreProgress)
-                self._loading |= progress.loading
-                self._ended |= progress.loading and progress.finished
-        return self._loading and not self._ended
-
-    def _read(self) -> None:
-        world = self._world
-        if self._is_partial():
-            for node in filter(world.serves, world.nodes):
-                db, key = split_key(self._rng.choice(self._keys))
-                r, mode = self._rng.choice(READS)
-                get = Get(world.clients.next_number(), key, r, mode, TIMEOUT_MS, db=db)
-                world.clients.question(CLIENT, node, get, partial(self._on_reply, node, get))
-        if not self._ended:
-            world.timeline.after(tenths(EVERY_MS), self._read)
-
-    def _on_reply(self, node: NodeId, get: Get, reply: Message) -> None:
-        if isinstance(reply, Got) and self._is_partial():
-            text = f"{node} has served {get} during the restore"
-            self._violations.append(Violation("restore_is_atomic", get.key, text))

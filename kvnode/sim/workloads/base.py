@@ -7,7 +7,7 @@ commands is handed in as `Tools` (`kvctl/scenarios/tools.py`).
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Generator, Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar, Protocol, TypeVar
@@ -30,10 +30,11 @@ from kvnode.sim.workloads.history import GroupRecord, Kept, PacketSender, TimedB
 from kvnode.sim.workloads.packets import EXEC, MULTI, plan_strikes
 from kvnode.sim.workloads.shared.plan import database_of
 from kvnode.sim.world.clients import Call
-from kvnode.sim.world.clock import Tenths, derive, tenths
+from kvnode.sim.world.clock import START, Tenths, derive, tenths
 from kvnode.sim.world.door import GuestWire
 from kvnode.sim.world.ground import NativeClients
 from kvnode.sim.world.lua import SimLua
+from kvnode.sim.world.timeline import Act, Timeline
 from kvnode.sim.world.world import World
 
 HEALS_WITHIN_MS = 60_000
@@ -196,9 +197,6 @@ class Workload:
     def finish(self) -> None:
         """All have checked. Do what would have disturbed them."""
 
-    def check_backup(self, backup: TimedBackup) -> None:
-        """A backup has been taken."""
-
     def before_restore(self) -> None:
         """Remove what would keep the cluster from being empty."""
 
@@ -278,6 +276,46 @@ class Workload:
 
 
 WorkloadT = TypeVar("WorkloadT", bound=Workload)
+
+
+class ClosedLoop:
+    """Clients that each begin an operation at its time, but not before their last one is over."""
+
+    def __init__(
+        self, timeline: Timeline, ops: Sequence[PlannedOp], lasts_ms: int, perform: Act
+    ) -> None:
+        """`perform` is called with each operation, and calls `go_on` once that is over."""
+        self._timeline = timeline
+        self._begin = perform
+        self._ends = START + tenths(lasts_ms)
+        self._queues: dict[str, deque[PlannedOp]] = {}
+        for op in ops:
+            self._queues.setdefault(op.client, deque()).append(op)
+        for client in self._queues:
+            self.go_on(client)
+
+    @property
+    def done(self) -> bool:
+        """Whether every client has finished."""
+        return not self._queues
+
+    def stop(self) -> None:
+        """Begin no more operations."""
+        self._ends = self._timeline.now - 1
+
+    def go_on(self, client: str, *_: object) -> None:
+        """A client is free for its next operation."""
+        if queue := self._queues[client]:
+            due = max(self._timeline.now + 1, START + tenths(queue[0].at_ms))
+            self._timeline.at(due, self._act, queue.popleft())
+        else:
+            del self._queues[client]
+
+    def _act(self, op: PlannedOp) -> None:
+        if self._timeline.now > self._ends:
+            del self._queues[op.client]  # it has waited too often to do all that it wanted
+        else:
+            self._begin(op)
 
 
 def node_for(world: World, place: int) -> NodeId | None:

@@ -15,10 +15,12 @@ from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.redis.databases import split_key, stored_key
 from kvnode.protocol.types import NodeId
 from kvnode.sim.cases.case import CACHE, Case
-from kvnode.sim.judge.caches import CacheCall, revivals
+from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.redis import ErrorReply, Words
+from kvnode.sim.judge.transactions import FORGET, Transaction
 from kvnode.sim.workloads.base import STEP_MS, RunContext, Workload, fate_of
 from kvnode.sim.workloads.declarations import CacheOperator
+from kvnode.sim.workloads.history import single, unexplained
 from kvnode.sim.workloads.shared.clients import serves_memcached
 from kvnode.sim.workloads.shared.plan import CACHE_DATABASE
 from kvnode.sim.world.clock import tenths
@@ -43,6 +45,14 @@ def cache_bytes(world: World, node: str, db: int) -> int:
     return sum(len(key) + len(register) for key, register in rows if split_key(key)[0] == db)
 
 
+def as_volatile(key: bytes, value: bytes | None, *, writes: bool) -> tuple[Words, bytes | None]:
+    """A command and its reply for the checker: a value of a cache may vanish at any time."""
+    value = value and b"%b of %d" % (value.rstrip(b"."), len(value))
+    if not writes:
+        return (b"GET", key), value
+    return ((b"SET", key, value, b"PX", b"0"), b"OK") if value else ((FORGET, key), None)
+
+
 class CacheClients(Workload):
     """The Redis and memcached clients that use the cache in the first stage, and its operator."""
 
@@ -58,7 +68,7 @@ class CacheClients(Workload):
         super().__init__(run)
         world, case, rng = self.world, self.case, self.rng
         self._operator = CacheOperator(world, memcached=serves_memcached(case))
-        self._calls: dict[bytes, list[CacheCall]] = {}
+        self._calls: dict[bytes, list[Transaction]] = {}
         prefix = rng.choice((b"stock", b"{stock}"))
         stock = [b"%b%d" % (prefix, number) for number in range(STOCK_KEYS)] if case.charges else []
         self._keys = KEYS + stock
@@ -167,7 +177,10 @@ class CacheClients(Workload):
             )
             values = dict(zip(words[1:], reply, strict=True)) if isinstance(reply, list) else writes
             for key, value in values.items():
-                call = CacheCall(bool(writes), value, fate, invoked, timeline.now)
+                command, result = as_volatile(key, value, writes=bool(writes))
+                call = single(
+                    "", command, [result] if fate is Fate.OK else reply, invoked, timeline.now
+                )
                 self._calls.setdefault(key, []).append(call)
             then()
 
@@ -192,7 +205,7 @@ class CacheClients(Workload):
         self._send(wire, (b"MGET", *self._keys), {})
         world.run_until(lambda: self.done)
         for key, calls in self._calls.items():
-            for text in revivals(calls):
+            if text := unexplained(calls):
                 self.fail("nothing_revived", key, text)
             if any(stored_key(0, key) in node.disk.kept_registers for node in world.nodes.values()):
                 self.fail("declarations_hold", key, "it was written to database 0")

@@ -11,7 +11,7 @@ from itertools import product
 from random import Random
 from typing import Any
 
-from kvnode.sim.cases.case import GROUPS, Case, Kind, Load, PlannedOp
+from kvnode.sim.cases.case import GROUPS, Case, Load, PlannedOp, packet_op
 from kvnode.sim.judge.check import Judgement
 from kvnode.sim.judge.groups import GroupHistory, ReceivedEntry
 from kvnode.sim.judge.history import Fate
@@ -39,16 +39,7 @@ def plan_workers(rng: Random, load: Load, lasts_ms: int) -> tuple[PlannedOp, ...
         stream, group = (rng.choices(names, (4, 1))[0] for names in (STREAMS, GROUP_NAMES))
         for client in rng.sample(range(load.clients), rng.randint(1, 3)):
             packet = _packet(rng, stream, group, b"c%d" % client, len(ops))
-            op = PlannedOp(
-                number=len(ops),
-                at_ms=at_ms,
-                client=f"c{client}",
-                kind=Kind.COMMANDS,
-                key=stream,
-                commands=tuple(packet),
-                via=rng.getrandbits(30),
-            )
-            ops.append(op)
+            ops.append(packet_op(rng, at_ms, f"c{client}", stream, *packet))
     return tuple(ops)
 
 

@@ -50,10 +50,14 @@ class PacketSender:
         """Group -> its transactions."""
         self.outcomes: Counter[str] = Counter()
 
-    def note(self, group: bytes, transaction: Transaction) -> None:
-        """A transaction has ended."""
-        self.histories.setdefault(group, []).append(transaction)
-        self.outcomes[_outcome(transaction)] += 1
+    def last_request(self, group: bytes, wire: GuestWire, words: Words) -> Iterator[Violation]:
+        """Send a command after the faults have ended, and wait. It must be answered."""
+        self.converse("checker", group, wire, [words])
+        self._world.run_until(lambda: not self.waiting[group])
+        if isinstance(reply := self.histories[group][-1].told, ErrorReply):
+            yield Violation(
+                "heals", group, f"after the faults have ended, a node says {reply.text}"
+            )
 
     def converse(
         self,
@@ -87,13 +91,18 @@ class PacketSender:
         commands: Sequence[Words],
         watched: Mapping[bytes, bytes | None],
         then: Callable[[list[Reply]], None] = lambda _: None,
+        *,
+        script: bool = False,
     ) -> None:
-        """Send commands at once. `then` is called with all their replies."""
+        """Send commands at once, or one `script` that calls them. `then` is called with all their replies."""
         timeline = self._world.timeline
         self.histories.setdefault(group, [])
         invoked = timeline.now
         replies: list[Reply] = []
         ends = dict(_transactions(commands))
+        if script:
+            ends = {0: tuple(commands)}
+            commands = [_eval(ends[0])]
         previous: Transaction | None = None
 
         def hear(reply: Reply) -> None:
@@ -108,7 +117,8 @@ class PacketSender:
                     watched=watched,
                     follows=previous,
                 )
-                self.note(group, previous)
+                self.histories[group].append(previous)
+                self.outcomes[_outcome(previous)] += 1
             replies.append(reply)
             if len(replies) == len(commands):
                 self.waiting[group] -= 1
@@ -131,11 +141,24 @@ def _transactions(commands: Sequence[Words]) -> Iterator[tuple[int, tuple[Words,
             yield place, (words,)
 
 
+def _eval(commands: tuple[Words, ...]) -> Words:
+    """The EVAL of a script that calls these commands, and returns all their replies."""
+    keys = list(dict.fromkeys(words[1] for words in commands))
+    args: list[bytes] = []
+    calls = []
+    for name, key, *rest in commands:
+        places = [b"ARGV[%d]" % (len(args) + place) for place in range(1, len(rest) + 1)]
+        words = [b"'%b'" % name, b"KEYS[%d]" % (keys.index(key) + 1), *places]
+        calls.append(b"redis.call(%b)" % b", ".join(words))
+        args += rest
+    return (b"EVAL", b"return {%b}" % b", ".join(calls), b"%d" % len(keys), *keys, *args)
+
+
 def told_of(words: Words, reply: Reply) -> list[Reply] | ErrorReply | None:
     """What the reply to a command says of its transaction."""
     if isinstance(reply, ErrorReply) and not is_answer(reply):
         return reply
-    return reply if words == EXEC and isinstance(reply, list | None) else [reply]
+    return reply if words[0] in (*EXEC, b"EVAL") and isinstance(reply, list | None) else [reply]
 
 
 def _outcome(transaction: Transaction) -> str:
@@ -178,9 +201,7 @@ class ConversionRun(Struct):
         """Whether this is a write of its key that was under way at the same time."""
         if not isinstance(call.ask, Put) or call.ask.key != self.key:
             return False
-        began, ended = self.calls[0].invoked, self.calls[-1].replied
-        assert ended is not None and call.replied is not None
-        return call.invoked <= ended and began <= call.replied
+        return call.invoked <= self.calls[-1].ended and self.calls[0].invoked <= call.ended
 
 
 class FlushRun(NamedTuple):
@@ -280,4 +301,4 @@ def judge_history(
     claims = [violation.claim for violation in counts.violations]
     ordered = {"linearizable", "serializable", "total_is_constant"}.isdisjoint(claims)
     lost = claims.count("no_lost_write")
-    return replace(counts, lost=lost, linearizable=ordered, registers=1, shortest=len(history))
+    return replace(counts, lost=lost, linearizable=ordered, registers=1)

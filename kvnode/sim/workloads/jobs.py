@@ -88,7 +88,6 @@ class JobClients(Workload):
         self._history = JobHistory(logs_all=not case.upgrades)
         self._readings: list[tuple[JobPlaces, Tenths, Tenths]] = []
         self._may_fail = not case.calm or case.upgrades or bool(case.size_limits)
-        self._sound_backups: list[TimedBackup] = []
         self._jobs = 0
         acts = [self._push, self._pop, self._claim, self._rearrange, self._read]
         for at_ms in range(0, case.lasts_ms, 2 * COMMAND_EACH_MS):
@@ -169,14 +168,6 @@ class JobClients(Workload):
             self.world.run_until(lambda: self.done)
         return self._readings[-1][0]
 
-    def check_backup(self, backup: TimedBackup) -> None:
-        contents = _contents_of(backup)
-        problems = page_problems(contents, collected=False)
-        for problem in problems:
-            self.fail("pages_are_sound", b"jobs", f"in a backup, {problem}")
-        if not problems:
-            self._sound_backups.append(backup)
-
     def check(self) -> None:
         """Check the pages, and every reading and backup, or what a restore has brought back."""
         run, last = self.run, self._read_last()
@@ -187,8 +178,12 @@ class JobClients(Workload):
             if last != saved and not run.was_flushed(DATABASE):
                 self.fail("no_lost_element", b"jobs", f"{saved} came back as {last}")
             return
-        for backup in self._sound_backups:
-            self._readings.append((_places_in(_contents_of(backup)), backup.began, backup.ended))
+        for backup in run.backups:
+            contents = _contents_of(backup)
+            if problems := page_problems(contents, collected=False):
+                self.fail("pages_are_sound", b"jobs", f"in a backup, {'; '.join(problems)}")
+            else:
+                self._readings.append((_places_in(contents), backup.began, backup.ended))
         for places, began, ended in self._readings:
             for claim, text in self._history.problems(places, began, ended):
                 if claim != "no_lost_element" or not run.was_flushed(DATABASE, ended):

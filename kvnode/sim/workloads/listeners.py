@@ -79,16 +79,13 @@ class Listeners(Workload):
     def _after(self, ms: float, act: Callable[..., None], *args: object) -> None:
         self.world.timeline.after(tenths(ms), lambda: None if self._ended else act(*args))
 
-    def _connect(self, node: NodeId) -> GuestWire:
-        return self.run.connect(node, DATABASE)
-
     # ---- pub/sub ---------------------------------------------------------------------------
 
     def _subscribe(self, place: int, command: Words) -> None:
         timeline, node = self.world.timeline, node_for(self.world, place)
         if node is None:
             return self._after(AGAIN_MS, self._subscribe, place, command)
-        history, wire = SubscriberHistory(node=node), self._connect(node)
+        history, wire = SubscriberHistory(node=node), self.run.connect(node, DATABASE)
 
         def on_message(message: Any) -> None:
             if message is not NO_REPLY:
@@ -132,7 +129,7 @@ class Listeners(Workload):
         if node is None:
             return
         if node not in self._publishers or not self._publishers[node][1].open:
-            self._publishers[node] = len(self._sent), self._connect(node)
+            self._publishers[node] = len(self._sent), self.run.connect(node, DATABASE)
         connection, wire = self._publishers[node]
         for _ in range(rng.randint(1, 2)):
             payload = b"%d" % len(self._sent)
@@ -186,7 +183,7 @@ class Listeners(Workload):
         queue.pushed |= dict.fromkeys(elements, Fate.UNKNOWN)
         command = b"ZADD" if queue.ranked else b"RPUSH", queue.key, *words
         self._unanswered += 1
-        return self._connect(node).send([command], on_reply)
+        return self.run.connect(node, DATABASE).send([command], on_reply)
 
     def _wait(self, queue: QueueHistory, place: int) -> None:
         """Wait for one element."""
@@ -208,7 +205,7 @@ class Listeners(Workload):
                 queue.popped.append(reply[1])
 
         queue.waiting += 1
-        self._wires.append(self._connect(node))
+        self._wires.append(self.run.connect(node, DATABASE))
         return self._wires[-1].send([(*command, rng.choice((b"0", b"0", b"0.01")))], on_reply)
 
     # ---- the end ---------------------------------------------------------------------------
@@ -252,7 +249,7 @@ class Listeners(Workload):
             (b"ZRANGE" if queue.ranked else b"LRANGE", queue.key),
             (b"LRANGE", queue.key + b":moved"),
         )
-        wire = self._connect(self.world.ring.members[0].id)
+        wire = self.run.connect(self.world.ring.members[0].id, DATABASE)
         wire.send([(*read, b"0", b"-1") for read in reads], replies.append)
         self.world.run_until(lambda: len(replies) == len(reads))
         return replies

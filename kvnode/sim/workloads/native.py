@@ -6,8 +6,9 @@ On keys of their own they are checked for all that their mode promises (`judge/c
 
 from __future__ import annotations
 
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from random import Random
 from typing import ClassVar, NamedTuple
 
@@ -24,14 +25,12 @@ from kvnode.sim.cases.report import CaseReport
 from kvnode.sim.cases.reshaping import Watch
 from kvnode.sim.cases.sides import sides
 from kvnode.sim.judge.check import Judgement, Violation, judge
-from kvnode.sim.judge.linear import ANY
 from kvnode.sim.judge.story import Replicas
-from kvnode.sim.workloads.base import RunContext, Workload
+from kvnode.sim.workloads.base import ClosedLoop, RunContext, Workload
 from kvnode.sim.workloads.features import Feature
 from kvnode.sim.workloads.shared.clients import TIMEOUT_MS
 from kvnode.sim.workloads.shared.plan import database_of, with_shared_ops
 from kvnode.sim.world.clients import Call
-from kvnode.sim.world.clock import START, tenths
 from kvnode.sim.world.ground import Ground
 from kvnode.sim.world.world import World
 
@@ -42,50 +41,23 @@ ENDS_WITHIN_MS = 5_000
 """Time limit of the last reads of registers."""
 
 
-class Clients:
-    """The clients of a case. Each asks for one thing after another."""
+class Clients(ClosedLoop):
+    """The native clients of a case."""
 
     def __init__(self, ground: Ground, case: Case, prefix: bytes = b"") -> None:
         """`prefix` is that of their scans."""
+        super().__init__(ground.timeline, case.ops, case.lasts_ms, self._perform)
         self._prefix = prefix
         self._ground = ground
         self._case = case
-        self._ends = START + tenths(case.lasts_ms)
-        self._queues: dict[str, deque[PlannedOp]] = {}
         self._seen: dict[tuple[str, bytes], Call] = {}
-        """Client and key -> the call in which the client last saw the key. It informs one write."""
-        self._last: dict[tuple[str, bytes], Call] = {}
-        """Client and key -> the client's last answered call, in mode `strong`."""
+        """Client and key -> the call in which the client last saw the key."""
         self.outcomes: Counter[str] = Counter()
-        for op in case.ops:
-            self._queues.setdefault(op.client, deque()).append(op)
-        for client in self._queues:
-            self._next(client)
 
-    @property
-    def done(self) -> bool:
-        """Whether every operation was asked for and is over."""
-        return not any(self._queues.values()) and not self._ground.asking.waiting
-
-    def stop(self) -> None:
-        """Ask for nothing more."""
-        self._ends = self._ground.timeline.now - 1
-
-    def _next(self, client: str) -> None:
-        if queue := self._queues[client]:
-            timeline = self._ground.timeline
-            timeline.at(max(timeline.now + 1, START + tenths(queue[0].at_ms)), self._act, client)
-
-    def _act(self, client: str) -> None:
-        queue = self._queues[client]
-        if self._ground.timeline.now > self._ends:
-            return queue.clear()  # it waited too often to ask for all that it wanted
-        planned = queue.popleft()
+    def _perform(self, op: PlannedOp) -> None:
         if isinstance(self._ground, World):
-            variations.begin_habits(self._ground, client.encode(), planned)
-        call = self._ask(planned)
-        call.on_done = lambda call: self._told(planned, call)
-        return None
+            variations.begin_habits(self._ground, op.client.encode(), op)
+        self._ask(op).on_done = partial(self._told, op)
 
     def _ask(self, op: PlannedOp) -> Call:
         ground, load = self._ground, self._case.load
@@ -101,48 +73,30 @@ class Clients:
             if op.kind is Kind.PUT
             else None
         )
-        if mode == "strong":
-            return self._compare_and_set(op, via, value)
-        seen = self._seen.pop((op.client, op.key), None) if op.informed else None
-        context = seen.context if seen is not None else None
-        alone = op.keeps_siblings and context is None
-        return ground.put(
+        # In mode `strong` a condition expects what the client saw last. A context informs one write.
+        condition, seen = Condition.NONE, None
+        last = self._seen.get((op.client, op.key))
+        if mode != "strong" and op.informed:
+            seen = self._seen.pop((op.client, op.key), None)
+        elif op.condition == "absent":
+            condition = Condition.ABSENT
+        elif op.condition == "match" and last and shown(last) is not None:
+            condition, seen = Condition.MATCH, last
+        call = ground.put(
             op.key,
             value,
             via,
             mode=mode,
             w=op.count,
-            context=context,
+            condition=condition,
+            context=seen,
             client=op.client,
-            siblings=alone,
+            siblings=op.keeps_siblings and seen is None,
             timeout_ms=load.timeout_ms,
             name=UNNAMED,
         )
-
-    def _compare_and_set(self, op: PlannedOp, via: str, value: bytes | None) -> Call:
-        """A put or delete in mode `strong`. Its condition is judged by what its client was shown
-        last.
-        """
-        condition, context = Condition.NONE, None
-        expects: bytes | None = ANY
-        last = self._last.get((op.client, op.key))
-        there = shown(last) if last is not None else None
-        if op.condition == "absent":
-            condition, expects = Condition.ABSENT, None
-        elif op.condition == "match" and there is not None:
-            condition, context, expects = Condition.MATCH, last, there
-        call = self._ground.put(
-            op.key,
-            value,
-            via,
-            mode="strong",
-            condition=condition,
-            context=context,
-            client=op.client,
-            timeout_ms=self._case.load.timeout_ms,
-            name=UNNAMED,
-        )
-        call.expects = expects
+        if condition:
+            call.expects = shown(seen) if seen else None
         return call
 
     def _node(self, op: PlannedOp) -> str:
@@ -158,11 +112,9 @@ class Clients:
         told = call.result
         kind = type(told).__name__.lower()
         self.outcomes[told.error.name.lower() if isinstance(told, Failed) else kind] += 1
-        if isinstance(told, Got | Written) and op.mode == "strong":
-            self._last[op.client, op.key] = call
-        elif isinstance(told, Got | Written) and op.kind is not Kind.SCAN:
+        if isinstance(told, Got | Written):
             self._seen[op.client, op.key] = call
-        self._next(op.client)
+        self.go_on(op.client)
 
 
 def read_registers(ground: Ground, case: Case, broken: list[Violation]) -> None:

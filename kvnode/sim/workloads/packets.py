@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from itertools import count
 from random import Random
 
-from kvnode.sim.cases.case import Kind, Load, PlannedFault, PlannedOp
+from kvnode.sim.cases.case import Load, PlannedFault, PlannedOp, packet_op
 from kvnode.sim.judge.redis import Words
 
 BANK, LIST, NAME = b"bank", b"list", b"name"
@@ -53,15 +53,7 @@ def plan_transactions(rng: Random, load: Load, lasts_ms: int) -> tuple[PlannedOp
             packet = draw(rng, rng.sample(keys_of(group), 3), items)
             planned.append((begins + rng.randrange(takes_ms), group, packet))
     return tuple(
-        PlannedOp(
-            number=number,
-            at_ms=at_ms,
-            client=f"c{number}",
-            kind=Kind.COMMANDS,
-            key=group,
-            commands=tuple(packet),
-            via=rng.getrandbits(30),
-        )
+        packet_op(rng, at_ms, f"c{number}", group, *packet)
         for number, (at_ms, group, packet) in enumerate(sorted(planned))
         if at_ms < lasts_ms
     )

@@ -11,8 +11,8 @@ written yet takes other ways through a proposer. A key holds either numbers or t
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from itertools import pairwise
 from random import Random
 
@@ -20,13 +20,13 @@ from msgspec.structs import replace
 
 from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.types import NodeId
-from kvnode.sim.cases.case import Case, Kind, Load, PlannedFault, PlannedOp
+from kvnode.sim.cases.case import Case, Load, PlannedFault, PlannedOp, packet_op
 from kvnode.sim.judge.check import NOTHING_WRITTEN, Judgement, Violation, combined
 from kvnode.sim.judge.history import Fate
-from kvnode.sim.judge.redis import ErrorReply, Words, WrongClock
+from kvnode.sim.judge.redis import Words, WrongClock
 from kvnode.sim.judge.search import STEPS_MAX
 from kvnode.sim.judge.transactions import Transaction, with_window
-from kvnode.sim.workloads.base import RunContext, Workload
+from kvnode.sim.workloads.base import ClosedLoop, RunContext, Workload
 from kvnode.sim.workloads.features import Feature
 from kvnode.sim.workloads.history import PacketSender, judge_history, unexplained
 from kvnode.sim.workloads.shared.plan import database_of, with_shared_ops
@@ -54,17 +54,7 @@ def plan_commands(rng: Random, load: Load, lasts_ms: int) -> tuple[PlannedOp, ..
         for client in rng.sample(range(load.clients), min(load.clients, rng.choice(CROWDS))):
             commands = tuple(_command(rng, key, sent + i) for i in range(rng.choice(PIPELINES)))
             sent += len(commands)
-            ops.append(
-                PlannedOp(
-                    number=len(ops),
-                    at_ms=at_ms,
-                    client=f"c{client}",
-                    kind=Kind.COMMANDS,
-                    key=key,
-                    commands=commands,
-                    via=rng.getrandbits(30),
-                )
-            )
+            ops.append(packet_op(rng, at_ms, f"c{client}", key, *commands))
     return tuple(ops)
 
 
@@ -103,18 +93,14 @@ class RedisClients(Workload):
         super().__init__(run)
         self._wires: dict[tuple[str, str], GuestWire] = {}
         """Client and node -> their connection."""
-        self._queues: dict[str, deque[PlannedOp]] = {}
         self._packets = PacketSender(self.world)
         self.replies = self._packets.outcomes
         self.keys = sorted({op.key for op in self.ops})
-        for op in self.ops:
-            self._queues.setdefault(op.client, deque()).append(op)
-        for client in self._queues:
-            self._next(client)
+        self._loop = ClosedLoop(self.world.timeline, self.ops, self.case.lasts_ms, self._act)
 
     @property
     def done(self) -> bool:
-        return not self._packets.waiting.total() and not any(self._queues.values())
+        return not self._packets.waiting.total() and self._loop.done
 
     def share(self, op: PlannedOp, node: NodeId) -> None:
         run, db = self.run, database_of(op.key)
@@ -125,39 +111,24 @@ class RedisClients(Workload):
         """Read each key at each of its owners. They must answer."""
         for key in self.keys:
             for owner in self.world.owners(key):
-                self._packets.converse(
-                    "checker", key, self._wire("checker", owner), [(b"GET", key)]
-                )
-                self.world.run_until(lambda: self.done)
-                if isinstance(reply := self._packets.histories[key][-1].told, ErrorReply):
-                    self.fail(
-                        "heals", key, f"after the faults have ended, {owner} answers {reply.text}"
-                    )
+                wire = self._wire("checker", owner)
+                self.run.violations += self._packets.last_request(key, wire, (b"GET", key))
 
     def judgement(self) -> Judgement:
         case = self.case
         return judge_commands(self._packets.histories, case.faults, needs_writes=not case.mixed)
 
-    def _next(self, client: str) -> None:
-        if queue := self._queues[client]:
-            timeline = self.world.timeline
-            timeline.at(max(timeline.now + 1, START + tenths(queue[0].at_ms)), self._act, client)
-
-    def _act(self, client: str) -> None:
-        world, queue = self.world, self._queues[client]
-        if world.timeline.now > START + tenths(self.case.lasts_ms):
-            return queue.clear()  # it waited too often to send all that it wanted
-        op = queue.popleft()
+    def _act(self, op: PlannedOp) -> None:
+        world, client = self.world, op.client
+        go_on = partial(self._loop.go_on, client)
         # Mostly it goes to a member that works. Sometimes it goes to any node that listens.
         nodes: list[str] = [m.id for m in world.ring.members if world.serves(m.id)]
         if op.via % 8 == 0 or not nodes:
             nodes = [name for name, node in world.nodes.items() if node.up]
         if not nodes:
-            return self._next(client)
+            return go_on()
         wire = self._wire(client, nodes[op.via // 8 % len(nodes)])
-        return self._packets.converse(
-            client, op.key, wire, op.commands, lambda _: self._next(client)
-        )
+        return self._packets.converse(client, op.key, wire, op.commands, go_on)
 
     def _wire(self, client: str, node: str) -> GuestWire:
         wire = self._wires.get((client, node))

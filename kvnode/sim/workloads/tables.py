@@ -32,12 +32,11 @@ from kvnode.protocol.dynamodb.values import Attributes
 from kvnode.protocol.messages import Get
 from kvnode.protocol.redis.databases import STORED
 from kvnode.protocol.types import DEFAULT, STRONG, NodeId
-from kvnode.sim.cases.case import DYNAMODB, Case, Kind, Load, PlannedOp
+from kvnode.sim.cases.case import DYNAMODB, Case, Load, PlannedOp
 from kvnode.sim.cases.variations import SHORT_BALLOTS
 from kvnode.sim.judge.check import Judgement, Violation
 from kvnode.sim.workloads.base import SIDE_RATE_MIN, RunContext, Workload
 from kvnode.sim.workloads.features import Feature
-from kvnode.sim.workloads.history import TimedBackup
 from kvnode.sim.workloads.shared.plan import Act
 from kvnode.sim.world.clock import derive, tenths
 from kvnode.sim.world.sdk import IN_DOUBT, RETRIED, SdkCall, SimSdk
@@ -85,15 +84,12 @@ def plan_calls(rng: Random, load: Load, lasts_ms: int) -> tuple[PlannedOp, ...]:
     acts = rng.choices(list(ACTS), list(ACTS.values()), k=len(times))
     return tuple(
         PlannedOp(
-            number=number,
             at_ms=at_ms,
-            client="",
-            kind=Kind.COMMANDS,
             key=TABLE_KEY,
             via=rng.getrandbits(30),
             commands=(tuple(word.encode() for word in (act, *rng.sample(ACCOUNTS, 2))),),
         )
-        for number, (at_ms, act) in enumerate(zip(times, acts, strict=True))
+        for at_ms, act in zip(times, acts, strict=True)
     )
 
 
@@ -297,13 +293,12 @@ class TableClients(Workload):
         self.run.violations += audit(self._stored())
         return items
 
-    def check_backup(self, backup: TimedBackup) -> None:
-        self.run.violations += audit(backup.values)
-
     def before_restore(self) -> None:
         self.ask("DeleteTable")
 
     def settle(self) -> None:
+        for backup in self.run.backups:
+            self.run.violations += audit(backup.values)
         if self.run.restored:
             self._check_restored(self.run.restored.values)
         else:

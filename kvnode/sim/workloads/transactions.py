@@ -2,7 +2,7 @@
 
 Promises: the verdict rests on the bytes that clients were sent. Each packet has a connection of its
 own, and its client waits for as long as that lasts. Never: sends a command twice, or searches for an
-order itself: `judge/cycles.py` and `judge/serial.py` do.
+order itself: `judge/search.py` does.
 """
 
 from __future__ import annotations
@@ -11,8 +11,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from kvnode.sim.cases.case import Case, PlannedOp
 from kvnode.sim.judge.check import Judgement, Violation, combined
-from kvnode.sim.judge.cycles import anomaly
-from kvnode.sim.judge.redis import ErrorReply
 from kvnode.sim.judge.search import STEPS_MAX
 from kvnode.sim.judge.transactions import Transaction
 from kvnode.sim.workloads.base import RunContext, Workload
@@ -25,7 +23,7 @@ from kvnode.sim.workloads.history import (
     judge_history,
     unexplained,
 )
-from kvnode.sim.workloads.packets import BANK, LIST, keys_of, plan_transactions
+from kvnode.sim.workloads.packets import BANK, keys_of, plan_transactions
 from kvnode.sim.world.clock import Tenths
 
 
@@ -42,7 +40,6 @@ class TransactionClients(Workload):
 
     def __init__(self, run: RunContext) -> None:
         super().__init__(run)
-        self._read_all = False
         self._packets = PacketSender(self.world)
         self.histories = self._packets.histories
         self.replies = self._packets.outcomes
@@ -60,21 +57,11 @@ class TransactionClients(Workload):
         steps = [(group, (b"MGET", *keys_of(group))) for group in self.histories]
         steps.append((last, (b"MSET", *(word for key in keys_of(last) for word in (key, b"1")))))
         for group, words in steps:
-            node = self.world.owners(group)[0]
-            self._packets.send("checker", group, self.world.node(node).door.connect(), [words], {})
-            self.world.run_until(lambda: self.done)
-            if isinstance(told := self.histories[group][-1].told, ErrorReply):
-                text = f"after the faults have ended, {node} answers {told.text}"
-                self.fail("heals", group, text)
-        self._read_all = True
+            wire = self.world.node(self.world.owners(group)[0]).door.connect()
+            self.run.violations += self._packets.last_request(group, wire, words)
 
     def judgement(self) -> Judgement:
-        """The verdict on all replies. Lists can be judged only after their last read."""
-        if self._read_all:
-            return judge_transactions(self.histories, backups_since=self.run.backups_since)
-        return judge_transactions(
-            {g: h for g, h in self.histories.items() if not g.startswith(LIST)}
-        )
+        return judge_transactions(self.histories, backups_since=self.run.backups_since)
 
     def _act(self, op: PlannedOp) -> None:
         world = self.world
@@ -101,18 +88,13 @@ def judge_transactions(
                 text = f"the total is {total}, and not 0: {describe(transaction)}"
                 yield Violation("total_is_constant", group, text)
                 return
-        if text := _cycle(history) if group.startswith(LIST) else unexplained(history, most):
+        if text := unexplained(history, most):
             yield Violation("serializable", group, text)
         for backup in backups_since(min((t.invoked for t in history), default=0)):
             if text := backup_problem(history, backup, 0, keys_of(group)):
                 yield Violation("backup_is_a_moment", group, text)
 
     return combined([judge_history(*each, violations(*each)) for each in sorted(histories.items())])
-
-
-def _cycle(history: Sequence[Transaction]) -> str:
-    found = anomaly(history)
-    return f"{found.text}: {' | '.join(map(describe, found.transactions))}" if found else ""
 
 
 def _total(group: bytes, transaction: Transaction) -> int:

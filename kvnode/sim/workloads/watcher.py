@@ -8,10 +8,13 @@ from __future__ import annotations
 
 from functools import partial
 
+from msgspec.structs import replace
+
 from kvnode import config
 from kvnode.protocol.messages import Get, Got, Message
 from kvnode.protocol.notifications import KeysChanged, WatchKeys
 from kvnode.protocol.redis.databases import split_key, stored_key
+from kvnode.protocol.requests import WHOLE_OR_DESCRIBED
 from kvnode.protocol.types import DEFAULT, EVENTUAL, NodeId, expired
 from kvnode.sim.cases.case import SHARED
 from kvnode.sim.judge.check import Violation
@@ -101,7 +104,7 @@ class Watcher:
 
     def _get(self, node: NodeId, key: bytes) -> Call:
         request = Get(0, key, DEFAULT, EVENTUAL, TIMEOUT_MS, follow=True, db=self._db)
-        return self._run.call(node, request)
+        return self._run.call(node, replace(request, detail=WHOLE_OR_DESCRIBED))
 
     def _read(self, keys: list[bytes]) -> None:
         """Read these keys one by one, and then ask for more. Without a cursor the client polls."""

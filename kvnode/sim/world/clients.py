@@ -8,6 +8,7 @@ workloads use the real client for that (`ground.NativeClients`).
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from kvnode.protocol.authors import Name
@@ -63,42 +64,31 @@ class Context(NamedTuple):
     saw: frozenset[Dot]
 
 
+@dataclass(slots=True, eq=False)
 class Call:
     """One operation: under way, answered, or given up."""
 
-    __slots__ = (
-        "ask",
-        "client",
-        "expects",
-        "held_then",
-        "invoked",
-        "kept_then",
-        "node",
-        "on_done",
-        "replied",
-        "result",
-        "saw",
-    )
+    client: bytes
+    node: NodeId
+    ask: Ask
+    invoked: Tenths
+    saw: frozenset[Dot]
+    replied: Tenths | None = None
+    """When it was answered or given up."""
+    result: ClientReply | None = None
+    """The reply; None while the operation is under way, and if it was given up."""
+    held_then: tuple[Record, ...] | None = None
+    kept_then: tuple[Record, ...] = ()
+    """What each owner durably held when the reply came, and what each other node kept for owners."""
+    on_done: Callable[[Call], None] | None = None
+    expects: bytes | None = ANY
+    """In mode `strong`: the value that must be there for a put to be done."""
 
-    def __init__(
-        self, client: bytes, node: NodeId, ask: Ask, invoked: Tenths, saw: frozenset[Dot]
-    ) -> None:
-        self.client = client
-        self.node = node
-        self.ask = ask
-        self.invoked = invoked
-        self.saw = saw
-        self.replied: Tenths | None = None
-        """When it was answered or given up."""
-        self.result: ClientReply | None = None
-        """The reply; None while the operation is under way, and if it was given up."""
-        self.held_then: tuple[Record, ...] | None = None
-        self.kept_then: tuple[Record, ...] = ()
-        """What each owner durably held when the reply came, and what each other node kept for
-        owners."""
-        self.on_done: Callable[[Call], None] | None = None
-        self.expects: bytes | None = ANY
-        """In mode `strong`: the value that must be there for a put to be done."""
+    @property
+    def ended(self) -> Tenths:
+        """When it was answered or given up; fails if it is under way."""
+        assert self.replied is not None
+        return self.replied
 
     def done(self) -> bool:
         """Whether it is over."""
@@ -141,22 +131,12 @@ class Call:
         else:
             saw = frozenset(map(dot_of, self.record))
             past = join(self.record)
-        key = context_key(stored_key(self.ask.db, self._key))
+        key = context_key(stored_key(self.ask.db, self.written_key))
         return Context(encode_context(key, past).encode(), saw)
-
-    @property
-    def conditional(self) -> bool:
-        """Whether it is a put with a condition. Without a mode, a context is one on a strong key."""
-        put = self.ask
-        return isinstance(put, Put) and bool(put.condition or (put.follow and put.context))
 
     @property
     def written_key(self) -> bytes:
         """The key of a write or a get."""
-        return self._key
-
-    @property
-    def _key(self) -> bytes:
         assert not isinstance(self.ask, Scan)
         return self.ask.key
 

@@ -252,7 +252,7 @@ def test_what_could_not_be_judged_is_no_pass() -> None:
     assert not judge(ops, final, {}).passed
     assert not judge([unsure(1)], held(), {KEY: ()}).passed
     assert not Judgement(linearizable=False).passed
-    assert judge(ops, final, {KEY: final[KEY]["n1"]}, linearizable=True).passed
+    assert judge(ops, final, {KEY: final[KEY]["n1"]}).passed
     assert judge(ops, final, {KEY: final[KEY]["n1"]}).linearizable is None
 
 

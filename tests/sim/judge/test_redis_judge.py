@@ -55,7 +55,7 @@ LIES = {
     "expired late": ("SET a > OK, EXPIRE 1 > 1, APPEND b > 2, GET > {}", "nil", "ab"),
     "expiry undone": ("SET a > OK, EXPIRE 1 > -UNSURE, GET > nil, GET > {}", "nil", "a"),
     "expiry outlives a SET": ("SET a > OK, EXPIRE 1 > 1 & SET b > OK, GET > {}", "b", "nil"),
-    "a false error": ("SET a > OK, GET > -ERR {}", "no member", "written in another mode"),
+    "a false error": ("SET a > OK, GET > -ERR {}", "no member", "no such key"),
 }
 
 

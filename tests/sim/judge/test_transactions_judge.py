@@ -1,4 +1,4 @@
-"""The checkers of transactions, on made-up histories: they pass what is right, and nothing else."""
+"""The checker of transactions, on made-up histories: it passes what is right, and nothing else."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from kvnode.sim.judge.cycles import anomaly
+from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.redis import NO_REPLY, ErrorReply
 from kvnode.sim.judge.serial import unserializable
-from kvnode.sim.judge.transactions import NO_SUCH_KEY, Store, Transaction, execute
+from kvnode.sim.judge.transactions import NO_SUCH_KEY, Store, Transaction, execute, replay
 from kvnode.sim.workloads.transactions import judge_transactions
 
 OK = b"OK"
@@ -37,7 +37,7 @@ def packet(*transactions: Transaction) -> list[Transaction]:
 
 def end(a: bytes | None, b: bytes | None) -> Transaction:
     """The last read."""
-    return did("MGET a b", [[a, b]], 100, 101)
+    return did("MGET a b", [[a, b]], 1_000, 1_001)
 
 
 BOTH = "APPEND a 1;, APPEND b 2;"
@@ -68,88 +68,61 @@ GOOD_LISTS = {
     ],
 }
 BAD_LISTS = {
-    "half of a transaction": ("does not fit", [did(BOTH, UNSURE, 0, 1), end(b"1;", None)]),
-    "an acknowledged write is lost": ("does not fit", [did(BOTH, [2, 2], 0, 1), end(None, None)]),
-    "a refused write is made": ("refused", [did(BOTH, TRYAGAIN, 0, 1), end(b"1;", b"2;")]),
-    "so is one that WATCH stopped": ("refused", [did(BOTH, None, 0, 1), end(b"1;", b"2;")]),
-    "an item that nobody wrote": ("nobody", [end(b"1;", None)]),
-    "a write is made twice": (
-        "does not fit",
-        [did("APPEND a 1;", UNSURE, 0, 1), end(b"1;1;", None)],
-    ),
-    "read skew": (
-        "cycle",
-        [did(BOTH, [2, 2], 0, 9), did("MGET a b", [[b"1;", None]], 1, 2), end(b"1;", b"2;")],
-    ),
-    "write skew": (
-        "rw, rw",
-        [
-            did("GET b, APPEND a 1;", [None, 2], 0, 9),
-            did("GET a, APPEND b 2;", [None, 2], 0, 9),
-            end(b"1;", b"2;"),
-        ],
-    ),
-    "write skew past WATCH": (
-        "rw, rw",
-        [
-            did("APPEND a 1;", UNSURE, 0, 9, watched={b"b": None}),
-            did("APPEND b 2;", [2], 0, 9, watched={b"a": None}),
-            end(b"1;", b"2;"),
-        ],
-    ),
-    "a stale read": (
-        "time",
-        [did(BOTH, [2, 2], 0, 1), did("GET b", [None], 2, 3), end(b"1;", b"2;")],
-    ),
-    "one key is seen before the other": (
-        "time",
-        [
-            did(BOTH, [2, 2], 0, 9),
-            did("GET a", [b"1;"], 1, 2),
-            did("GET b", [None], 3, 4),
-            end(b"1;", b"2;"),
-        ],
-    ),
-    "a read is taken back": (
-        "different orders",
-        [
-            did("APPEND a 1;", UNSURE, 0, 1),
-            did("GET a", [b"1;"], 2, 3),
-            did("APPEND a 2;", [2], 4, 5),
-            end(b"2;", None),
-        ],
-    ),
-    "a packet is reordered": (
-        "sent",
-        [
-            *packet(did("APPEND a 1;", [2], 0, 9), did("APPEND b 2;", [2], 0, 9)),
-            did("MGET a b", [[None, b"2;"]], 1, 2),
-            end(b"1;", b"2;"),
-        ],
-    ),
-    "a broken connection leaves a gap": (
-        "was lost",
-        [
-            *packet(did("APPEND a 1;", NO_REPLY, 0, 1), did("APPEND b 2;", NO_REPLY, 0, 1)),
-            end(None, b"2;"),
-        ],
-    ),
+    "half of a transaction": [did(BOTH, UNSURE, 0, 1), end(b"1;", None)],
+    "an acknowledged write is lost": [did(BOTH, [2, 2], 0, 1), end(None, None)],
+    "a refused write is made": [did(BOTH, TRYAGAIN, 0, 1), end(b"1;", b"2;")],
+    "so is one that WATCH stopped": [did(BOTH, None, 0, 1), end(b"1;", b"2;")],
+    "an item that nobody wrote": [end(b"1;", None)],
+    "a write is made twice": [did("APPEND a 1;", UNSURE, 0, 1), end(b"1;1;", None)],
+    "read skew": [
+        did(BOTH, [2, 2], 0, 9),
+        did("MGET a b", [[b"1;", None]], 1, 2),
+        end(b"1;", b"2;"),
+    ],
+    "write skew": [
+        did("GET b, APPEND a 1;", [None, 2], 0, 9),
+        did("GET a, APPEND b 2;", [None, 2], 0, 9),
+        end(b"1;", b"2;"),
+    ],
+    "write skew past WATCH": [
+        did("APPEND a 1;", UNSURE, 0, 9, watched={b"b": None}),
+        did("APPEND b 2;", [2], 0, 9, watched={b"a": None}),
+        end(b"1;", b"2;"),
+    ],
+    "a stale read": [did(BOTH, [2, 2], 0, 1), did("GET b", [None], 2, 3), end(b"1;", b"2;")],
+    "one key is seen before the other": [
+        did(BOTH, [2, 2], 0, 9),
+        did("GET a", [b"1;"], 1, 2),
+        did("GET b", [None], 3, 4),
+        end(b"1;", b"2;"),
+    ],
+    "a read is taken back": [
+        did("APPEND a 1;", UNSURE, 0, 1),
+        did("GET a", [b"1;"], 2, 3),
+        did("APPEND a 2;", [2], 4, 5),
+        end(b"2;", None),
+    ],
+    "a packet is reordered": [
+        *packet(did("APPEND a 1;", [2], 0, 9), did("APPEND b 2;", [2], 0, 9)),
+        did("MGET a b", [[None, b"2;"]], 1, 2),
+        end(b"1;", b"2;"),
+    ],
+    "a broken connection leaves a gap": [
+        *packet(did("APPEND a 1;", NO_REPLY, 0, 1), did("APPEND b 2;", NO_REPLY, 0, 1)),
+        end(None, b"2;"),
+    ],
 }
 
 
 @pytest.mark.parametrize("name", GOOD_LISTS)
-def test_both_checkers_pass_what_is_right(name: str) -> None:
+def test_the_checker_passes_what_is_right(name: str) -> None:
     """Concurrency, refusals and unknown outcomes leave room."""
-    assert (anomaly(GOOD_LISTS[name]), unserializable(GOOD_LISTS[name])) == (None, None)
+    assert unserializable(GOOD_LISTS[name]) is None
 
 
 @pytest.mark.parametrize("name", BAD_LISTS)
-def test_both_checkers_find_each_anomaly(name: str) -> None:
-    """The search for cycles also names it."""
-    words, history = BAD_LISTS[name]
-    found = anomaly(history)
-    assert found is not None and unserializable(history) is not None
-    assert words in found.text
+def test_the_checker_finds_each_anomaly(name: str) -> None:
+    assert unserializable(BAD_LISTS[name]) is not None
 
 
 SET = did("SET a 1", [OK], 0, 1)
@@ -184,11 +157,11 @@ def test_the_verdict_names_a_total_that_changed() -> None:
     assert (violation.claim, "is -5" in violation.text) == ("total_is_constant", True)
 
 
-def serial_history(rng: Random) -> list[Transaction]:
+def serial_history(rng: Random, length: int = 12) -> list[Transaction]:
     """List-append transactions, carried out one after the other, whose clients wait a while."""
     store: Store = {}
     history, items = [], count(10)
-    for moment in range(12):
+    for moment in range(length):
         lines = [
             rng.choice((f"GET {key}", f"APPEND {key} {next(items)};"))
             for key in rng.choices("ab", k=rng.randint(1, 3))
@@ -200,15 +173,32 @@ def serial_history(rng: Random) -> list[Transaction]:
     return [*history, end(*execute((b"MGET", b"a", b"b"), store))]
 
 
-def test_the_two_checkers_agree_on_random_histories() -> None:
+def any_order(left: list[Transaction], store: Store) -> bool:
+    """Try every order of list-append transactions."""
+    ends = [t.ended for t in left if t.fate is Fate.OK]
+    for transaction in left if ends else ():
+        after = replay(transaction, store) if transaction.invoked <= min(ends) else None
+        if after is not None and any_order([t for t in left if t is not transaction], after):
+            return True
+    return not ends
+
+
+def test_long_lists_with_many_unknown_outcomes_take_few_steps() -> None:
+    history = serial_history(Random(1), 300)
+    assert unserializable(history, most=200_000) is None
+    history[150] = did("MGET a b", [[None, None]], 150, 151)
+    assert unserializable(history, most=200_000) is not None
+
+
+def test_the_checker_agrees_with_trying_every_order() -> None:
     """A serial history passes. With one transaction moved in time, many do not."""
     verdicts = []
     for seed in range(300):
         rng = Random(seed)
         history = serial_history(rng)
-        assert (anomaly(history), unserializable(history)) == (None, None), seed
+        assert unserializable(history) is None, seed
         place, at = rng.randrange(12), rng.randrange(12)
         history[place] = replace(history[place], invoked=at, ended=at + 1)
-        verdicts.append(anomaly(history) is None)
+        verdicts.append(any_order([t for t in history if t.possible], {}))
         assert verdicts[-1] == (unserializable(history) is None), seed
     assert 50 < sum(verdicts) < 250

@@ -13,9 +13,8 @@ from kvnode.protocol.caches import budget_name
 from kvnode.protocol.redis.databases import PAGES_HEADER, stored_key
 from kvnode.protocol.types import AUTHOR_BIT, DEFAULT, EVENTUAL, STRONG
 from kvnode.sim.cases.variations import SHORT_REAPER_DELAYS
-from kvnode.sim.judge.caches import CacheCall, revivals
-from kvnode.sim.judge.history import Fate
-from kvnode.sim.workloads.cache import cache_bytes
+from kvnode.sim.workloads.cache import as_volatile, cache_bytes
+from kvnode.sim.workloads.history import single, unexplained
 from kvnode.sim.world.world import World
 from tests.harness.sim.dialogue import ask
 
@@ -208,8 +207,9 @@ def test_a_put_without_a_mode_is_strong_and_a_weaker_one_is_refused() -> None:
 )
 def test_the_checker_lets_a_value_vanish_and_not_return(reads, sound) -> None:
     calls = [
-        CacheCall(not at, value, Fate.OK, 2 * at, 2 * at + 1)
+        single("", command, [reply], 2 * at, 2 * at + 1)
         for at, value in enumerate([b"v", *reads])
+        for command, reply in [as_volatile(b"k", value, writes=not at)]
     ]
 
-    assert (not list(revivals(calls))) == sound
+    assert (not unexplained(calls)) == sound

@@ -1,16 +1,32 @@
-"""The mixed workload lets every two features meet. `make test-mixed` runs a thousand seeds of it."""
+"""Workloads meet on shared keys. `make test-mixed` runs a thousand seeds that each draw their own."""
 
 from __future__ import annotations
 
+import importlib
+import pkgutil
+from collections import Counter
+from itertools import combinations
+from textwrap import dedent
+
 import pytest
 
+from bench.mixed import PAIRS_SEEDS_MIN, report_pairs
 from kvctl.cli import run as kvctl
 from kvctl.scenarios.simulating import Wanted, run, run_all
+from kvnode.sim import workloads
+from kvnode.sim.cases.breaker import FAULTS
+from kvnode.sim.cases.case import KINDS
+from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.serial import unserializable
 from kvnode.sim.judge.transactions import Transaction
 from kvnode.sim.presets import possible_pairs
+from kvnode.sim.workloads import base, registry
+from kvnode.sim.workloads.base import Workload
+from kvnode.sim.workloads.features import Feature
 from kvnode.sim.workloads.history import UNSURE
-from tests.harness.sim.schedules import stored
+from kvnode.sim.workloads.registry import CHANCES, WORKLOADS
+from tests.harness.sim.schedules import parse, stored, text_of
+from tests.harness.source import ROOT
 
 SEEDS_MAX = 60
 PAIRS = possible_pairs("mixed")
@@ -28,6 +44,76 @@ def test_every_pair_of_features_that_can_meet_does_and_nothing_is_lost() -> None
             break
 
     assert not missing
+
+
+def test_clients_that_can_run_alone_also_meet_on_shared_keys() -> None:
+    clients = "native,registers,redis,transactions,groups,backups,restore"
+    wanted = Wanted(clients=clients, profile="calm", seconds=3, rate=32, nodes=3)
+
+    report = run(wanted.case(2))
+
+    assert report.passed, report.judgement
+    assert report.pairs.keys() <= set(possible_pairs(clients))
+    assert report.pairs.keys() >= {
+        "transaction+compare-and-set",
+        "no-mode+read-modify-write",
+        "causal-context+compare-and-set",
+        "restore+consumer-group",
+    }
+
+
+def test_seeds_draw_every_two_workloads_together() -> None:
+    drawn = [Wanted(clients="any", seconds=1, rate=1).case(seed).workloads for seed in range(300)]
+
+    together = {pair for names in drawn for pair in combinations(names, 2)}
+
+    assert together == set(combinations(CHANCES, 2))
+    assert all(len(names) < len(CHANCES) for names in drawn)
+
+
+def test_each_workload_feature_and_fault_is_declared() -> None:
+    """A new workload needs its row in `kvnode/sim/workloads/registry.py`."""
+    modules = pkgutil.walk_packages(workloads.__path__, f"{workloads.__name__}.")
+    found = [each for m in modules for each in vars(importlib.import_module(m.name)).values()]
+    kinds = {each for each in found if type(each) is type and issubclass(each, Workload)}
+
+    assert kinds == {Workload, *WORKLOADS}
+    assert {feature for kind in WORKLOADS for feature in kind.features} == set(Feature)
+    assert FAULTS.keys() == set(KINDS)
+
+
+def test_a_campaign_fails_for_a_pair_without_a_reason_or_with_a_wrong_one(capsys) -> None:
+    met = Counter(possible_pairs("any"))
+
+    assert report_pairs(met, PAIRS_SEEDS_MIN)
+    assert not report_pairs(met + Counter(["backup+restore"]), PAIRS_SEEDS_MIN)
+    assert not report_pairs(met - Counter(["script+flush"]), PAIRS_SEEDS_MIN)
+    assert "never met, without a reason: script+flush" in capsys.readouterr().out
+
+
+def test_the_recipe_adds_a_kind_of_client(monkeypatch) -> None:
+    manual = (ROOT / "docs/internals/contributing.md").read_text()
+    names = dict(vars(base))
+    exec(dedent(manual.split("```python\n")[1].split("```")[0]), names)  # noqa: S102
+    monkeypatch.setattr(registry, "WORKLOADS", (*WORKLOADS, names["VisitCounter"]))
+    monkeypatch.setitem(CHANCES, "visits", 1)
+    case = Wanted(clients="visits,restore", profile="calm", seconds=1, rate=1, nodes=3).case(2)
+    assert run(case).passed
+
+    names["fate_of"] = lambda _: Fate.FAILED
+
+    assert run(case).claims == {"counts_once"}
+
+
+def test_an_unknown_workload_is_a_usage_error(capsys) -> None:
+    assert kvctl(["simulate", "--clients", "redis,nobody"]) == 2
+    assert "not 'nobody'" in capsys.readouterr().err
+
+
+def test_a_stored_schedule_is_the_case_that_was_drawn() -> None:
+    for seed in range(20):
+        case = Wanted(clients="any", profile="hostile", seconds=1, reshape=True).case(seed)
+        assert parse(text_of(case)) == case, seed
 
 
 def test_without_faults_changes_of_the_ring_disconnect_no_subscriber() -> None:

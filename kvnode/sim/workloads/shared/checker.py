@@ -1,4 +1,4 @@
-"""The last reads of the shared keys in each stage, and the evidence for `verdict.py`."""
+"""The last reads of the shared keys in each stage, which `verdict.py` then checks."""
 
 from __future__ import annotations
 
@@ -13,12 +13,13 @@ from kvnode.protocol.types import ALL, DEFAULT, QUORUM, STRONG
 from kvnode.sim.cases import calm, variations
 from kvnode.sim.cases.case import SHARED
 from kvnode.sim.judge.check import Judgement, combined
+from kvnode.sim.judge.redis import ErrorReply
 from kvnode.sim.workloads.base import HEALS_WITHIN_MS, RunContext, Workload
-from kvnode.sim.workloads.history import TimedBackup, judge_history
+from kvnode.sim.workloads.history import TimedBackup, describe, judge_history
 from kvnode.sim.workloads.packets import keys_of
 from kvnode.sim.workloads.shared.clients import TIMEOUT_MS
-from kvnode.sim.workloads.shared.plan import SKEW_MS, database_of, stored_keys
-from kvnode.sim.workloads.shared.verdict import Evidence, GroupVerdict
+from kvnode.sim.workloads.shared.plan import database_of, stored_keys
+from kvnode.sim.workloads.shared.verdict import GroupVerdict, LastReads
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.world import NoProgress
 
@@ -36,7 +37,7 @@ class SharedChecker(Workload):
     def __init__(self, run: RunContext) -> None:
         super().__init__(run)
         self._parts: list[Judgement] = []
-        self._last_reads: dict[bytes, dict[bytes, tuple[Call, Call]]] = {}
+        self._last_reads: dict[bytes, LastReads] = {}
 
     def settle(self) -> None:
         self.world.run(EXPIRED_MS)
@@ -50,21 +51,8 @@ class SharedChecker(Workload):
         strays = self._strays()
         run.outcomes.update(run.packets.outcomes, strays=len(strays))
         for group, record in run.records.items():
-            transactions = run.packets.histories.get(group, [])
-            starts = [t.invoked for t in transactions] + [call.invoked for call in record.calls]
             run.outcomes["conversions"] += sum(each.kept is not None for each in record.conversions)
-            evidence = Evidence(
-                group=group,
-                record=record,
-                transactions=transactions,
-                backups=[] if run.restored else run.backups_since(min(starts, default=0)),
-                restored=run.restored,
-                last_reads=self._last_reads[group],
-                strays=strays,
-                calm=case.calm,
-                right_clocks=all(f.kind != "skew" or abs(f.amount) <= SKEW_MS for f in case.faults),
-            )
-            verdict = GroupVerdict(evidence)
+            verdict = GroupVerdict(run, group, self._last_reads[group], strays)
             part = judge_history(group, verdict.history, verdict.violations())
             run.violations += part.violations
             self._parts.append(replace(part, violations=[]))
@@ -83,13 +71,12 @@ class SharedChecker(Workload):
         def meets_restore(invoked: int, ended: int | None) -> bool:
             return bool(restored and invoked <= restored.ended and (ended or 0) >= restored.began)
 
-        if restored:
-            for history in self.run.packets.histories.values():
-                self.run.violations += calm.failed_transactions(
-                    each for each in history if not meets_restore(each.invoked, each.ended)
-                )
-        else:
-            self.run.violations += calm.failed_commands(self.run.packets.outcomes)
+        for group, history in self.run.packets.histories.items():
+            for each in history:
+                if isinstance(each.told, ErrorReply) and not meets_restore(
+                    each.invoked, each.ended
+                ):
+                    self.fail("nothing_fails", group, describe(each))
         for record in self.run.records.values():
             converting = [call for run in record.conversions for call in run.calls]
             calls = [call for call in record.calls if not calm.is_overtaken(call, record.calls)]
@@ -117,7 +104,7 @@ class SharedChecker(Workload):
                     text = f"{before} has become {after}"
                     self.fail("reaping_changes_nothing", key, text)
 
-    def _read(self, group: bytes) -> dict[bytes, tuple[Call, Call]]:
+    def _read(self, group: bytes) -> LastReads:
         """Read the versions and the register of each key of a group. All of it must be answered."""
         world, db, reads = self.world, database_of(group), {}
         for key, stored in zip(keys_of(group), stored_keys([group]), strict=True):

@@ -21,14 +21,15 @@ from kvnode.protocol.types import DEFAULT, MODES, STRONG, NodeId
 from kvnode.sim.cases.case import CACHE, SHARED, Case, PlannedOp
 from kvnode.sim.cases.variations import begin_habits
 from kvnode.sim.judge.history import Fate
-from kvnode.sim.judge.redis import NO_REPLY, Words
-from kvnode.sim.judge.transactions import Reply, Transaction
+from kvnode.sim.judge.redis import NO_REPLY
+from kvnode.sim.judge.transactions import Reply
 from kvnode.sim.workloads.base import RunContext, Workload
 from kvnode.sim.workloads.features import Feature
-from kvnode.sim.workloads.history import WAITING_MAX, ConversionRun, FlushRun, told_of
+from kvnode.sim.workloads.history import WAITING_MAX, ConversionRun, FlushRun
 from kvnode.sim.workloads.packets import EXEC, keys_of
 from kvnode.sim.workloads.shared.plan import (
     BESIDE_MERGE,
+    DELEGATED,
     DURABLE,
     DURABLE_NUMBER,
     RESTORED_FROM_MS,
@@ -105,7 +106,7 @@ class SharedClients(Workload):
             Act.CONVERT: self._convert,
             Act.FLUSH: self._flush_group,
             Act.FILL: self._fill,
-            **dict.fromkeys(case.workloads, self._delegate),
+            **{DELEGATED + name: self._delegate for name in case.workloads},
         }
         first = [op for op in self.ops if op.at_ms < case.restore_stage_ms]
         self.schedule([op for op in first if op.client != BESIDE_MERGE], 0)
@@ -133,7 +134,7 @@ class SharedClients(Workload):
             self._acts[op.condition](op, node)
 
     def _delegate(self, op: PlannedOp, node: NodeId) -> None:
-        next(each for each in self.run.workloads if each.name == op.condition).share(op, node)
+        next(w for w in self.run.workloads if DELEGATED + w.name == op.condition).share(op, node)
 
     def visit(self, node: NodeId) -> None:
         """Send requests of all protocols to this node, whether it is a member or not."""
@@ -180,27 +181,10 @@ class SharedClients(Workload):
         self.run.packets.converse(f"memcached{op.number}", op.key, wire, op.commands, note_delete)
 
     def _script(self, op: PlannedOp, node: NodeId) -> None:
-        timeline, packets, end = (
-            self.world.timeline,
-            self.run.packets,
-            self._begin(Feature.SCRIPT, op),
+        end, wire = self._begin(Feature.SCRIPT, op), self.run.connect(node, database_of(op.key))
+        self.run.packets.send(
+            f"{SCRIPT}{op.number}", op.key, wire, op.commands, {}, end, script=True
         )
-        invoked = timeline.now
-
-        def hear(reply: Reply) -> None:
-            packets.waiting[op.key] -= 1
-            script = Transaction(
-                client=f"{SCRIPT}{op.number}",
-                commands=op.commands,
-                told=told_of(EXEC, reply),
-                invoked=invoked,
-                ended=timeline.now,
-            )
-            packets.note(op.key, script)
-            end()
-
-        packets.waiting[op.key] += 1
-        self.run.connect(node, database_of(op.key)).send([_eval(op.commands)], hear)
 
     def _flush_group(self, op: PlannedOp, node: NodeId) -> None:
         db = database_of(op.key)
@@ -321,16 +305,3 @@ class SharedClients(Workload):
             disk.fullness = op.count
         self._fills_begun += 1
         self.after(FULL_MS, free)
-
-
-def _eval(commands: tuple[Words, ...]) -> Words:
-    """The EVAL of a script that calls these commands, and returns all their replies."""
-    keys = list(dict.fromkeys(words[1] for words in commands))
-    args: list[bytes] = []
-    calls = []
-    for name, key, *rest in commands:
-        places = [b"ARGV[%d]" % (len(args) + place) for place in range(1, len(rest) + 1)]
-        words = [b"'%b'" % name, b"KEYS[%d]" % (keys.index(key) + 1), *places]
-        calls.append(b"redis.call(%b)" % b", ".join(words))
-        args += rest
-    return (b"EVAL", b"return {%b}" % b", ".join(calls), b"%d" % len(keys), *keys, *args)

@@ -21,7 +21,7 @@ from kvnode import config
 from kvnode.core.values.store import FULL, OVERFULL
 from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.ring import Ring, partition_of
-from kvnode.sim.cases.case import SHARED, Case, Kind, PlannedFault, PlannedOp, Reshape
+from kvnode.sim.cases.case import SHARED, Case, PlannedFault, PlannedOp, Reshape, packet_op
 from kvnode.sim.cases.profiles import PROFILES, draw_faults
 from kvnode.sim.judge.redis import Words
 from kvnode.sim.workloads.packets import EXEC, MULTI, NAME, PACKETS, Packet, keys_of, plan_strikes
@@ -36,6 +36,8 @@ DURABLE = b"g%d" % DURABLE_NUMBER
 """A group of strong keys in database 0, which is used all through the first stage."""
 BESIDE_MERGE = "merge"
 """The client of the requests that wait for the merge of their group, which may begin late."""
+DELEGATED = "by "
+"""In a `condition`, before the name of the workload that performs the operation."""
 BURST = 16
 """About so many requests go to one group."""
 SKEW_MS = 40
@@ -45,7 +47,7 @@ RESTORE_AT_MS, RESTORED_FROM_MS = 40, 1_000
 
 
 class Act(StrEnum):
-    """What a planned operation is: its `condition`, unless that names a workload. Its `commands` follow."""
+    """What a planned operation is: its `condition`, unless that is `DELEGATED`. Its `commands` follow."""
 
     PACKET = "packet"
     """Redis commands."""
@@ -102,17 +104,8 @@ class GroupPlan:
 
     def add(self, at_ms: int, act: Act, *commands: tuple[bytes, ...], **fields: int | str) -> None:
         """Plan one operation."""
-        op = PlannedOp(
-            number=0,
-            at_ms=max(at_ms, 0),
-            client="",
-            kind=Kind.COMMANDS,
-            key=self._group,
-            condition=act,
-            commands=commands,
-            via=self._rng.getrandbits(30),
-        )
-        self.ops.append(replace(op, **fields))
+        op = packet_op(self._rng, max(at_ms, 0), "", self._group, *commands)
+        self.ops.append(replace(op, condition=act, **fields))
 
     def first_stage(self, begins: int) -> None:
         """Plan the group's life before the restore."""
@@ -395,7 +388,7 @@ def with_shared_ops(
             mode == "strong" or beside.key in convertible
         ):
             command = b"GET", key
-        op = replace(beside, condition=workload, commands=(command,), mode=mode)
+        op = replace(beside, condition=DELEGATED + workload, commands=(command,), mode=mode)
         ops.append(replace(op, at_ms=op.at_ms + rng.randrange(6), via=rng.getrandbits(30)))
     return case.plus(ops)
 

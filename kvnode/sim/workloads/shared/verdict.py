@@ -20,8 +20,7 @@ mode `eventual` promises: the native clients of `native.py` do, on keys of their
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from typing import NamedTuple
+from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
@@ -31,16 +30,17 @@ from kvnode.protocol.backup.restores import BackupEntry, BackupValue
 from kvnode.protocol.messages import Failed, Get, Got, Put, Scan, Written
 from kvnode.protocol.redis.databases import client_key, stored_key
 from kvnode.protocol.types import STRONG, Version
+from kvnode.sim.cases.calm import is_excused
 from kvnode.sim.judge.check import Violation
 from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.linear import ANY
 from kvnode.sim.judge.redis import TTL_UNITS, ErrorReply, Words, WrongClock
 from kvnode.sim.judge.search import FOREVER
 from kvnode.sim.judge.transactions import FORGET, Transaction, with_window
+from kvnode.sim.workloads.base import RunContext
 from kvnode.sim.workloads.history import (
     UNSURE,
     ConversionRun,
-    GroupRecord,
     MergedKey,
     TimedBackup,
     backup_problem,
@@ -55,34 +55,29 @@ from kvnode.sim.world.clock import START, WALL, Tenths, tenths
 
 ENDING = frozenset((FORGET, *b"DEL GETDEL RENAME RENAMENX COPY PX PXAT PEXPIRE".split()))
 """Words of a command by which a key may lose its value."""
+LastReads = Mapping[bytes, tuple[Call, Call]]
+"""Key -> the reads of its versions and of its register, after the faults have ended."""
 CLOCKS: Tenths = tenths(2 * SKEW_MS + 10)
 """How far two clocks may be apart, unless one is wrong."""
-
-
-class Evidence(NamedTuple):
-    """All that is known of one group in one stage."""
-
-    group: bytes
-    record: GroupRecord
-    transactions: list[Transaction]
-    backups: Sequence[TimedBackup]
-    restored: TimedBackup | None
-    """The backup that the stage has restored, with the times of the restore."""
-    last_reads: Mapping[bytes, tuple[Call, Call]]
-    """Key -> the reads of its versions and of its register, once all was mended."""
-    strays: frozenset[bytes]
-    calm: bool
-    right_clocks: bool
 
 
 class GroupVerdict:
     """The claims about one group."""
 
-    def __init__(self, evidence: Evidence) -> None:
-        self._evidence = evidence
-        self._record = evidence.record
-        self._keys = keys_of(evidence.group)
-        restored = self._entries(evidence.restored)
+    def __init__(
+        self, run: RunContext, group: bytes, last_reads: LastReads, strays: frozenset[bytes]
+    ) -> None:
+        self._run = run
+        self._group = group
+        self._last_reads = last_reads
+        self._strays = strays
+        self._record = run.records[group]
+        self._transactions = run.packets.histories.get(group, [])
+        self._right_clocks = all(
+            abs(f.amount) <= SKEW_MS for f in run.case.faults if f.kind == "skew"
+        )
+        self._keys = keys_of(group)
+        restored = self._entries(self._run.restored)
         self._eventual_from = {key: 0 for key, entry in restored.items() if entry.siblings}
         """Key -> from when on it may have had mode `eventual`."""
         for call in self._record.calls:
@@ -92,13 +87,14 @@ class GroupVerdict:
 
     def violations(self) -> Iterator[Violation]:
         """Everything that is wrong. Raises `TooMuch`."""
-        group = self._evidence.group
+        group = self._group
         if text := unexplained(self.history):
             yield Violation("serializable", group, text)
-        for backup in self._evidence.backups:
+        starts = [t.invoked for t in self._transactions] + [c.invoked for c in self._record.calls]
+        for backup in () if self._run.restored else self._run.backups_since(min(starts, default=0)):
             if text := backup_problem(self.history, backup, database_of(group), self._keys):
                 yield Violation("backup_is_a_moment", group, text)
-        for transaction in self._evidence.transactions:
+        for transaction in self._transactions:
             reads = not (transaction.writes or transaction.client.startswith(SCRIPT))
             if reads and _is_refused_for_mode(transaction):
                 yield Violation("reads_are_served", group, f"{transaction.commands} is refused")
@@ -109,12 +105,12 @@ class GroupVerdict:
             "strays_named": self._misnamed,
             "mode_followed": self._astray,
         }
-        for key in self._evidence.last_reads:
+        for key in self._last_reads:
             for claim, find in claims.items():
                 yield from (Violation(claim, key, text) for text in find(key))
 
     def _entries(self, backup: TimedBackup | None) -> dict[bytes, BackupEntry]:
-        own = {stored_key(database_of(self._evidence.group), key): key for key in self._keys}
+        own = {stored_key(database_of(self._group), key): key for key in self._keys}
         return {own[e.key]: e for e in (backup.entries if backup else ()) if e.key in own}
 
     def _calls(self, key: bytes) -> list[Call]:
@@ -134,15 +130,15 @@ class GroupVerdict:
     # ---- mode strong -----------------------------------------------------------------------
 
     def _strong_history(self) -> Iterator[Transaction]:
-        evidence, record = self._evidence, self._record
-        for transaction in evidence.transactions:
+        record = self._record
+        for transaction in self._transactions:
             words = [word for command in transaction.commands for word in command]
             if not any(self._may_be_eventual(word, transaction.ended) for word in words) or (
                 transaction.writes and not _is_refused_for_mode(transaction)
             ):
                 yield self._dated(transaction)
         converting = [call for run in record.conversions for call in run.calls]
-        last = [register for _, register in evidence.last_reads.values()]
+        last = [register for _, register in self._last_reads.values()]
         for call in (*record.calls, *converting, *last):
             if strong := self._as_strong(call):
                 conditional = call.expects is not ANY
@@ -157,7 +153,7 @@ class GroupVerdict:
                 yield replace(delete, lingers=not flush.finished)
         for merge in record.merges:
             yield from self._merged(merge)
-        if restored := evidence.restored:
+        if restored := self._run.restored:
             entries = self._entries(restored).items()
             commands = tuple(_restoring(key, entry.register) for key, entry in entries)
             yield Transaction(
@@ -190,7 +186,7 @@ class GroupVerdict:
         is known of one that may have passed before it was set.
         """
         if transaction.commands[0][0] in TTL_UNITS:
-            if not self._evidence.right_clocks:
+            if not self._right_clocks:
                 return replace(transaction, ends=(0, FOREVER))
             return with_window(
                 transaction, [WrongClock(0, FOREVER, off) for off in (-CLOCKS, CLOCKS)]
@@ -201,7 +197,7 @@ class GroupVerdict:
         for *words, ends in transaction.commands:
             earliest = START + tenths(int(ends) - WALL) - CLOCKS
             known = transaction.fate is Fate.OK and transaction.ended < earliest
-            commands.append((*words, b"%d" % (earliest * (known and self._evidence.right_clocks))))
+            commands.append((*words, b"%d" % (earliest * (known and self._right_clocks))))
         return replace(transaction, commands=tuple(commands))
 
     def _as_strong(self, call: Call) -> Transaction | None:
@@ -227,15 +223,15 @@ class GroupVerdict:
         if strong:
             return single(client, words, [told], call.invoked, ended)
         # A node that has forwarded a named write may have asked two owners.
-        twice = isinstance(reply, Written) and request.author and not self._evidence.calm
+        twice = isinstance(reply, Written) and request.author and not self._run.case.calm
         unknown = twice or _is_unsure(call)
         return single(client, words, UNSURE, call.invoked, ended) if unknown else None
 
     # ---- mode eventual ---------------------------------------------------------------------
 
     def _lost_values(self, key: bytes) -> Iterator[str]:
-        versions = self._evidence.last_reads[key][0]
-        writes, restored = self._writes(key), self._evidence.restored
+        versions = self._last_reads[key][0]
+        writes, restored = self._writes(key), self._run.restored
         acknowledged: list[tuple[bytes | None, Tenths, Call | None]] = [
             (value, call.invoked, call)
             for call in filter(_is_eventual, writes)
@@ -247,7 +243,7 @@ class GroupVerdict:
                 (v.value, restored.began, None) for v in entry.siblings if not v.expires_at
             ]
         for value, began, call in acknowledged:
-            later = [c for c in writes if c is not call and (_is_unsure(c) or _end(c) >= began)]
+            later = [c for c in writes if c is not call and (_is_unsure(c) or c.ended >= began)]
             flushed = any(flush.ended >= began for flush in self._record.flushes)
             if value is None or later or flushed or self._is_converted(key, value):
                 continue
@@ -271,7 +267,7 @@ class GroupVerdict:
                 yield f"{value!r} was copied into the register {times} times"
 
     def _lost_deletes(self, key: bytes) -> Iterator[str]:
-        writes, left = self._writes(key), self._evidence.last_reads[key][1].values
+        writes, left = self._writes(key), self._last_reads[key][1].values
         for delete in writes:
             if not _is_eventual(delete) or _value_of(delete.ask)[0] is not None:
                 continue
@@ -280,7 +276,7 @@ class GroupVerdict:
                     yield f"a conversion has kept {run.kept}, and has seen its delete"
             others = [call for call in writes if call is not delete]
             others += [c for run in self._runs(key) for c in run.calls if isinstance(c.ask, Put)]
-            ends = [_end(call) + _lingers(_is_unsure(call)) for call in others]
+            ends = [call.ended + _lingers(_is_unsure(call)) for call in others]
             ends += [flush.ended + _lingers(not flush.finished) for flush in self._record.flushes]
             ends += [
                 t.ended + _lingers(t.fate is not Fate.OK)
@@ -288,41 +284,39 @@ class GroupVerdict:
                 if t.possible and t.writes and t.client != "native"
                 if any(key in words for words in t.commands)
             ]
-            last = self._evidence.right_clocks and max(ends, default=0) + CLOCKS < delete.invoked
-            if last and left and key not in self._evidence.strays:
+            last = self._right_clocks and max(ends, default=0) + CLOCKS < delete.invoked
+            if last and left and key not in self._strays:
                 yield f"a delete was acknowledged, {left} is still there, and nothing reports it"
 
     def _misnamed(self, key: bytes) -> Iterator[str]:
-        versions, register = self._evidence.last_reads[key]
+        versions, register = self._last_reads[key]
         newest = max((v.time for v in versions.record if v.value is not None), default=0)
         beside = newest and any(v.value is not None or v.time >= newest for v in register.record)
         # The deletes of the first stage are not known in the second.
-        deleted = bool(self._record.flushes or self._evidence.restored)
+        deleted = bool(self._record.flushes or self._run.restored)
         deleted |= any(_value_of(call.ask)[0] is None for call in self._writes(key))
-        named = key in self._evidence.strays
+        named = key in self._strays
         if bool(beside) != named and not (named and deleted and register.values):
             yield f"it is {'not ' * (not named)}named: {versions.record} beside {register.record}"
 
     def _astray(self, key: bytes) -> Iterator[str]:
         """Judged until the first request that may end the value."""
-        if not self._evidence.calm or self._evidence.restored:
+        if not self._run.case.calm or self._run.restored:
             return
         ends = [
             t.invoked
-            for t in (*self._evidence.transactions, *self.history)
+            for t in (*self._transactions, *self.history)
             for words in t.commands
             if key in words and not ENDING.isdisjoint(words)
         ]
         for call in self._writes(key):
             value, expires = _value_of(call.ask)
             ends += [call.invoked] * (value is None or expires)
-        calls = [call for call in self._calls(key) if all(_end(call) < end for end in ends)]
+        calls = [call for call in self._calls(key) if all(call.ended < end for end in ends)]
         for call in calls:
-            if isinstance(call.result, Failed) and (
-                call.result.cause == causes.CLIENT_CLOSED or call.conditional
-            ):
+            if isinstance(call.result, Failed) and is_excused(call):
                 continue
-            before = [c for c in calls if isinstance(c.result, Written) and _end(c) < call.invoked]
+            before = [c for c in calls if isinstance(c.result, Written) and c.ended < call.invoked]
             strong = isinstance(call.result, Got | Written) and call.result.register
             if not strong and any(c.written.register for c in before):
                 yield f"the key is strong, and {call.ask} ended with {call.result}"
@@ -342,11 +336,6 @@ def _value_of(request: Get | Put | Scan) -> tuple[bytes | None, bool]:
     if request.function:
         return (request.args[0] if request.args else None), len(request.args) > 1
     return request.value, bool(request.expiry(0))
-
-
-def _end(call: Call) -> Tenths:
-    assert call.replied is not None
-    return call.replied
 
 
 def _lingers(unsure: bool) -> Tenths:
