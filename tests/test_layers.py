@@ -281,6 +281,9 @@ def test_every_wing_has_a_map_of_all_that_is_in_it() -> None:
     for path in SOURCES:
         if re.fullmatch(rf"({MAPPED})/__init__\.py", path):
             told = ast.get_docstring(tree(path)) or ""
+            if path == "kvnode/sim/workloads/__init__.py":  # its registry is the rest of its map
+                listed = ours("kvnode/sim/workloads/registry.py")
+                told += " ".join(f"{name.split('.')[3]}.py" for _, name in listed)
             here = (ROOT / path).parent.iterdir()
             rooms = [p.name for p in here if p.suffix == ".py" or (p / "__init__.py").exists()]
             missing += [

@@ -47,7 +47,7 @@ def load(name: str) -> Scenario:
     path = Path(name) if "/" in name or name.endswith(".toml") else HERE / f"{name}.toml"
     if path.exists() and not path.is_file():
         raise Invalid(
-            f"{name} is {'a directory' if path.is_dir() else 'no regular file'}: name a TOML file"
+            f"{name} is {'a directory' if path.is_dir() else 'not a regular file'}: name a TOML file"
         )
     if not path.is_file():
         raise NoScenario(f"there is no scenario {name!r}", "kvctl scenario ls")

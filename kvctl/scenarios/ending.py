@@ -46,7 +46,7 @@ def quiet(ground: LiveGround, within_s: float) -> str:
             if now - since >= conditions.SETTLE_S:
                 return ""
         elif now > end:
-            return f"it has not converged within {within_s:g} s: {why}"
+            return f"the cluster has not converged within {within_s:g} s: {why}"
         else:
             since = 0.0
         time.sleep(LOOK_S)
@@ -59,7 +59,7 @@ def _unquiet(client: Client) -> str:
         return error.message
     unsure = [report.id for report in reports_of(told) if report.recovering]
     return conditions.converged(told) or (
-        f"{', '.join(unsure)} is not sure of its disk" if unsure else ""
+        f"{', '.join(unsure)} is still recovering its data" if unsure else ""
     )
 
 
@@ -73,7 +73,7 @@ def look(ground: LiveGround, keys: Collection[bytes], broken: list[Violation]) -
     for _ in range(TRIES):
         final |= _replicas(ground.client, left)
         left = [key for key in left if key not in final]
-    broken += [Violation("heals", key, "not every owner tells what it holds") for key in left]
+    broken += [Violation("heals", key, "an owner did not report its copy") for key in left]
     return Ending(final, _reads(ground, sorted(final)), broken)
 
 

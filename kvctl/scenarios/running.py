@@ -116,7 +116,7 @@ def fit(cluster: Cluster, name: str, seed: int | None) -> None:
         )
     idle = [name for name in names if name not in cluster.running()]
     if idle:
-        raise Invalid(f"{', '.join(idle)} does not run", "kvctl up, or kvctl node start")
+        raise Invalid(f"{', '.join(idle)} is not running", "kvctl up, or kvctl node start")
 
 
 def run_live(
@@ -129,7 +129,7 @@ def run_live(
     """Run a case on real processes, and call `tell` in every second of it. Raises `Invalid`."""
     if case.changes:
         raise Invalid(
-            "the scenario changes the members: such a scenario runs in the simulator only",
+            "the scenario adds or removes nodes, which only the simulator supports",
             "--on sim",
         )
     with closing(cluster.client()) as client:
@@ -148,7 +148,7 @@ def run_live(
                 (case.lasts_ms + 3 * case.load.timeout_ms) / 1000 + 10,
             )
             if not ground.run_until(lambda: ground.now() > over and clients.done, within_s):
-                raise AssertionError("an operation without an end")  # noqa: TRY301 -- ends as any other
+                raise AssertionError("an operation did not end by its deadline")  # noqa: TRY301 -- ends as any other
             mended = time.monotonic()
             why = striker.mend(SERVES_WITHIN_S) or quiet(ground, CONVERGES_WITHIN_S)
             healed_ms = None if why else round((time.monotonic() - mended - SETTLE_S) * 1_000)
@@ -157,7 +157,7 @@ def run_live(
             raise
         broken = _wrong("heals", why)
         for node, words in striker.ended.items():
-            broken += _wrong("invariants_hold", f"{node} ended by itself: {words}")
+            broken += _wrong("invariants_hold", f"{node} exited unexpectedly: {words}")
         if case.load.mode == "strong":
             read_registers(ground, case, broken)
             ending = Ending({}, {}, broken)
@@ -205,9 +205,7 @@ def unmet(scenario: Scenario, report: CaseReport, writes: int) -> list[str]:
         took = (
             "it did not" if report.healed_ms is None else f"it took {report.healed_ms / 1000:.1f} s"
         )
-        found.append(
-            f"all owners hold the same {within_ms / 1000:g} s after all was mended; {took}"
-        )
+        found.append(f"convergence within {within_ms / 1000:g} s after the last fault; {took}")
     for side in report.sides:
         told = (
             f"{side.acked} of {side.puts} puts acknowledged on the side of {','.join(side.nodes)}"
@@ -216,5 +214,5 @@ def unmet(scenario: Scenario, report: CaseReport, writes: int) -> list[str]:
             found.append(f"{wanted.each_side_acked_percent_min} % on each side; {told}")
         most = wanted.minority_acked_max
         if most is not None and side.minor and (side.acked > most or not side.puts):
-            found.append(f"at most {most} on the smaller side, of one or more; {told}")
+            found.append(f"at most {most} on the minority side, with at least one attempt; {told}")
     return found

@@ -104,11 +104,16 @@ class Verdict(Struct, frozen=True, kw_only=True):
         """What is wrong, and how to see it again, for people."""
         judged = self.judgement
         lines = [f"{self.scenario}, seed {self.seed}: {len(judged.violations)} violations"]
-        lines += [f"  {v.claim} of {v.key!r}: {v.text}" for v in judged.violations[:TOLD_MAX]]
+        lines += [f"  {_heading(v)}: {v.text}" for v in judged.violations[:TOLD_MAX]]
         lines += [f"  not checked: {why}" for why in judged.unjudged[:TOLD_MAX]]
         lines += [f"  expected: {what}" for what in self.unmet]
         lines += [f"  data and logs are in {self.left_in}"] if self.left_in else []
         return "\n".join([*map(escape, lines), f"  again: {self.replay}"])
+
+
+def _heading(violation: Violation) -> str:
+    key = violation.key.decode(errors="backslashreplace")
+    return f"check {violation.claim} failed" + (f" for key {key!r}" if key else "")
 
 
 def _told(violation: Violation) -> Json:

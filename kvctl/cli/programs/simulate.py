@@ -47,7 +47,7 @@ def simulate(
     seconds: Annotated[
         int | None,
         typer.Option(
-            metavar="N", help="The same in seconds (transactions, dynamodb, groups, mixed: 4)."
+            metavar="N", help="The same in seconds (default: 4, except for native and redis)."
         ),
     ] = None,
     profile: Annotated[str, typer.Option(metavar="P", help="calm, rough or hostile.")] = "rough",
@@ -66,7 +66,7 @@ def simulate(
         int | None,
         typer.Option(
             metavar="N",
-            help="Operations/s (default: 20; transactions, dynamodb, groups, mixed: 32).",
+            help="Operations/s (default: 20 for native and redis, otherwise 32).",
         ),
     ] = None,
     reshape: Annotated[
@@ -268,7 +268,7 @@ def _mode(mode: str | None, clients: str) -> str:
     if _clients(clients) == "native":
         return _word("mode", "eventual" if mode is None else mode, tuple(MODES))
     if mode not in (None, "strong"):
-        raise Usage(f"--clients {clients} name no mode: leave --mode out")
+        raise Usage(f"--clients {clients} takes no mode: leave --mode out")
     return "strong"
 
 

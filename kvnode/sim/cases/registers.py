@@ -101,7 +101,7 @@ def judge_registers(calls: Sequence[Call], *, needs_writes: bool = True) -> Judg
         found = linearizable(ops)
         if found is None:
             unjudged.append(
-                f"the history of {key!r}, {len(ops)} operations, takes too long to judge"
+                f"the history of {key!r}, {len(ops)} operations, takes too long to check"
             )
         elif not found:
             violations.append(Violation("linearizable", key, _told(ops)))
@@ -127,5 +127,7 @@ def _told(ops: Sequence[RegisterOp]) -> str:
     ops = sorted(ops, key=lambda op: op.invoked)
     more = f"\n... and {len(ops) - TOLD_MAX} more" if len(ops) > TOLD_MAX else ""
     return (
-        "no order explains what clients were told:\n" + "\n".join(map(str, ops[:TOLD_MAX])) + more
+        "no order of these operations explains their replies:\n"
+        + "\n".join(map(str, ops[:TOLD_MAX]))
+        + more
     )

@@ -148,7 +148,7 @@ def parse(text: str) -> Scenario:
         raise ScenarioWrong(str(error)) from error
     listed = raw.pop("fault", [])
     if not isinstance(listed, list):
-        raise ScenarioWrong("fault: each one is a table of its own, [[fault]]")
+        raise ScenarioWrong("fault must be a list of tables: write [[fault]] above each one")
     scenario = _read(raw, Scenario, "")
     # A default gives way to what the file says.
     if "quiet" not in raw and scenario.quiet > scenario.seconds:
@@ -231,18 +231,16 @@ def _problem(s: Scenario) -> str:
         return f'workload.mode must be one of {", ".join(MODES)}, not "{load.mode}"'
     parts = (load.gets, load.puts, load.deletes, load.scans)
     if min(parts) < 0 or not sum(parts):
-        return (
-            "workload.gets, puts, deletes and scans are shares: none below 0, and not all of them 0"
-        )
+        return "workload.gets, puts, deletes and scans are weights: none may be negative, and one must be above 0"
     if load.via not in (ANY_NODE, AN_OWNER):
         return f'workload.via must be "any" or "owner", not "{load.via}"'
     sided = s.expect.each_side_acked_percent_min or s.expect.minority_acked_max is not None
     if sided and load.via != ANY_NODE:
-        return 'expectations of sides need workload.via = "any": else clients go around the cut'
+        return 'expectations of sides need workload.via = "any", or clients avoid the partition'
     if sided and {fault.kind for fault in s.fault} <= set(KINDS) - {"partition"}:
         return "expectations of sides need a partition"
     if not s.about.strip() or any(unicodedata.category(c) in ("Cc", "Zl", "Zp") for c in s.about):
-        return "about is one line that says what happens"
+        return "about must be one line that says what happens"
     return ""
 
 
@@ -291,20 +289,20 @@ def _changes(scenario: Scenario) -> tuple[Reshape, ...]:
     for place, turn in enumerate(scenario.change, 1):
         where = f"change {place} ({turn.kind})"
         if turn.kind not in RESHAPES:
-            raise ScenarioWrong(f"{where}: no such kind: one of {', '.join(RESHAPES)}")
+            raise ScenarioWrong(f"{where}: unknown kind; use one of {', '.join(RESHAPES)}")
         has_node = turn.kind not in ("cancel", "regroup")
         if has_node != bool(turn.node) or (turn.kind == "replace") != bool(turn.new):
             raise ScenarioWrong(
-                f"{where}: join and leave have a node, replace has a node and a new one, cancel "
-                f"and regroup none"
+                f"{where}: join and leave need `node`, replace needs `node` and `new`, and cancel "
+                f"and regroup take neither"
             )
         new = turn.node if turn.kind == "join" else turn.new
         if new in first:
-            raise ScenarioWrong(f"{where}: {new} is there from the beginning")
+            raise ScenarioWrong(f"{where}: {new} is already a member; use a new name")
         if turn.kind == "leave" and len(scenario.change) == 1 and scenario.nodes <= scenario.n:
             raise ScenarioWrong(f"{where}: {scenario.nodes} nodes are too few for one to leave")
         if _named(where, turn.at) >= (scenario.seconds - scenario.quiet) * 1_000:
-            raise ScenarioWrong(f"{where}: at {turn.at!r} is too late")
+            raise ScenarioWrong(f"{where}: at {turn.at!r} is too late: raise `seconds`")
     found = [
         Reshape(at_ms=_time(t.at), kind=t.kind, node=t.node, new=t.new) for t in scenario.change
     ]
@@ -313,11 +311,11 @@ def _changes(scenario: Scenario) -> tuple[Reshape, ...]:
 
 def _faults(rng: Random, wanted: Break, scenario: Scenario) -> list[PlannedFault]:
     if wanted.kind not in KINDS:
-        raise ScenarioWrong(f"no such kind: one of {', '.join(KINDS)}")
+        raise ScenarioWrong(f"unknown kind; use one of {', '.join(KINDS)}")
     if problem := _out_of_place(wanted):
         raise ScenarioWrong(problem)
     if (wanted.at is None) == (wanted.every is None):
-        raise ScenarioWrong('give it a time, at = "5s", or a pace, every = "3s..8s"; not both')
+        raise ScenarioWrong('give either a time, at = "5s", or an interval, every = "3s..8s"')
     end = (scenario.seconds - scenario.quiet) * 1_000
     if wanted.at is not None:
         if _span(wanted.at)[1] >= end:
@@ -328,7 +326,7 @@ def _faults(rng: Random, wanted: Break, scenario: Scenario) -> list[PlannedFault
     assert wanted.every is not None
     low, high = _span(wanted.every)
     if low < 1 or end // low > FAULTS_MAX:
-        raise ScenarioWrong(f"every {wanted.every!r} is too often")
+        raise ScenarioWrong(f"every {wanted.every!r} makes more than {FAULTS_MAX:,} faults")
     found: list[PlannedFault] = []
     at_ms = rng.randint(low, high)
     while at_ms < end:
@@ -350,7 +348,7 @@ def _one(rng: Random, wanted: Break, scenario: Scenario, at_ms: int) -> PlannedF
         rest = tuple(name for name in names if name not in struck)
         others = rest if wanted.other is None else _nodes(rng, wanted.other, list(rest))
         if not others:
-            raise ScenarioWrong("a partition has two sides")
+            raise ScenarioWrong("a partition needs two sides: leave a node out of `from`")
     fault = PlannedFault(
         at_ms=at_ms,
         lasts_ms=_drawn(rng, wanted.lasts),
@@ -382,11 +380,13 @@ def _out_of_place(wanted: Break) -> str:
         ("amount", wanted.amount, wanted.kind in AMOUNTS),
     ):
         if given is not None and not fits:
-            return f"it has no {name}"
+            return f"this kind takes no `{name}`: remove it"
     if cut and wanted.side is None:
-        return 'say from which nodes: from = "n1,n2", or from = "any 2"'
+        return 'a partition needs `from`: from = "n1,n2", or from = "any 2"'
     if wanted.kind in AMOUNTS and wanted.amount is None:
-        return 'it needs an amount: a time such as "200ms"; of drop, duplicate, reorder and corrupt "30%"'
+        return (
+            'this kind needs an amount: "200ms", or "30%" for drop, duplicate, reorder and corrupt'
+        )
     return ""
 
 
@@ -405,7 +405,7 @@ def _nodes(rng: Random, text: str, names: list[str]) -> tuple[str, ...]:
     strangers = [name for name in chosen if name not in names]
     if strangers:
         raise ScenarioWrong(
-            f"{strangers[0]!r} is none of {', '.join(names)}; nor is it `any`, `any 2` or `all`"
+            f"{strangers[0]!r} cannot be chosen here: use {', '.join(names)}, `any`, `any 2` or `all`"
         )
     return chosen
 
@@ -417,7 +417,7 @@ def _amount(wanted: Break) -> int:
     if wanted.kind in SHARES:
         match = re.fullmatch(r"(\d{1,3})%", text)
         if match is None or int(match[1]) > 100:
-            raise ScenarioWrong(f"amount {text!r} is no share: write 30%")
+            raise ScenarioWrong(f"amount {text!r} is not a percentage: write 30%")
         return int(match[1])
     return -_time(text[1:]) if wanted.kind == "skew" and text.startswith("-") else _time(text)
 
@@ -438,7 +438,7 @@ def _named(name: str, text: str) -> int:
 def _time(text: str) -> int:
     match = _TIME.fullmatch(text)
     if match is None:
-        raise ScenarioWrong(f"{text!r} is no time: write 250ms, 30s or 5m")
+        raise ScenarioWrong(f"{text!r} is not a duration: write 250ms, 30s or 5m")
     return sum(int(count) * ms for count, ms in zip(match.groups("0"), _UNITS, strict=True))
 
 
@@ -446,7 +446,7 @@ def _span(text: str) -> tuple[int, int]:
     first, _, last = text.partition("..")
     low, high = _time(first), _time(last or first)
     if high < low:
-        raise ScenarioWrong(f"{text!r} goes from the longer to the shorter")
+        raise ScenarioWrong(f"{text!r} must begin with the shorter duration")
     return low, high
 
 

@@ -137,7 +137,7 @@ def judge(
         shown = last_reads.get(key, ())
         story = KeyStory(key, ops, final.get(key, {}), shown, disks_lost=disks_lost)
         if story.key not in last_reads:
-            unjudged.append(f"{story.key!r} was not read in the end")
+            unjudged.append(f"{story.key!r} could not be read at the end")
         found += _violations(story, was_read=key in last_reads)
         stale += visibility.stale_reads(story)
         siblings = max([siblings, *(_live(op.shown) for op in story.reads)])

@@ -38,7 +38,7 @@ def no_invention(story: KeyStory) -> Iterator[str]:
         if not writers.ops:
             yield f"{known.value!r} ({known.dot}), {known.where}, was never written"
         elif writers.all_failed:
-            yield f"{known.value!r} is {known.where}, but its writer was told that it failed"
+            yield f"{known.value!r} is {known.where}, but its write was reported as failed"
     for read in story.reads:
         for v in read.shown:
             writers = story.writers(dot_of(v))
@@ -120,7 +120,7 @@ def no_lost_write(story: KeyStory) -> Iterator[str]:
         elif not story.disks_lost or dot in story.acknowledged:
             over = [k.value for k in story.versions.values() if covers(k.past, dot)]
             yield (
-                f"{known.value!r} ({dot}), {known.where}, is gone; covered by "
+                f"{known.value!r} ({dot}), {known.where}, is lost; superseded by "
                 f"{over[:5] or 'nothing'}"
             )
 
@@ -137,7 +137,7 @@ def told_is_durable(story: KeyStory) -> Iterator[str]:
             assert dot is not None
             if _at_once(disks, dot) < need and (have := _in_all(story, disks, dot)) < need:
                 yield (
-                    f"operation {op.number} was told of {dot}, which {have} nodes had on disk, not "
+                    f"operation {op.number} returned {dot}, which {have} nodes had on disk, not "
                     f"{need}"
                 )
 
@@ -215,7 +215,7 @@ def overwritten_stays(story: KeyStory) -> Iterator[str]:
             latest.get(name.author, (0, 0)), blind.get(clients.get(name, ""), (0, 0))
         )
         if name in over or later > name.number:
-            yield f"{v.value!r} ({dot_of(v)}) is shown, but {over.get(name, number)} wrote over it"
+            yield f"{v.value!r} ({dot_of(v)}) is shown, but {over.get(name, number)} overwrote it"
 
 
 def siblings_are_concurrent(story: KeyStory) -> Iterator[str]:

@@ -251,7 +251,7 @@ def unexplained(history: Sequence[Transaction], most: int = STEPS_MAX) -> str:
         return ""
     near = sorted((t for t in history if t.invoked <= wrong.ended), key=lambda t: t.ended)
     lines = [describe(transaction) for transaction in near if transaction is not wrong][-TOLD_MAX:]
-    return f"no order explains {describe(wrong)}. Before and beside it: {' | '.join(lines)}"
+    return f"no order explains {describe(wrong)}. Earlier and concurrent: {' | '.join(lines)}"
 
 
 def describe(transaction: Transaction) -> str:

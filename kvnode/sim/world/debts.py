@@ -106,6 +106,4 @@ class Debts:
         while self._due and self._due[0][0] < now:
             _, client, rid = heappop(self._due)
             due, ask = self._owed.get((client, rid), (now, None))
-            assert due >= now, (
-                f"{client!r} was told nothing by its deadline, and a moment, of {ask}"
-            )
+            assert due >= now, f"{client!r} got no reply by the deadline of {ask}"

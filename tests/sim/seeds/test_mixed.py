@@ -94,7 +94,7 @@ def test_a_campaign_fails_for_a_pair_without_a_reason_or_with_a_wrong_one(capsys
 def test_the_recipe_adds_a_kind_of_client(monkeypatch) -> None:
     manual = (ROOT / "docs/internals/contributing.md").read_text()
     names = dict(vars(base))
-    exec(dedent(manual.split("```python\n")[1].split("```")[0]), names)  # noqa: S102
+    exec(dedent(manual.split("```python\n")[1].split("```")[0]), names)
     monkeypatch.setattr(registry, "WORKLOADS", (*WORKLOADS, names["VisitCounter"]))
     monkeypatch.setitem(CHANCES, "visits", 1)
     case = Wanted(clients="visits,restore", profile="calm", seconds=1, rate=1, nodes=3).case(2)
