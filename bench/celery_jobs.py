@@ -27,9 +27,10 @@ RUNS = 3
 LIBRARIES = {"Celery": "celery", "BullMQ": "bullmq"}
 METHOD = f"""\
 One producer sends {JOBS:,} small jobs, and then one worker with default settings runs them.
-Three or five nodes with fsync, beside one Redis with `appendfsync always`.
-The median of {RUNS} interleaved runs, and their range. Sending includes the producer's start.
-CPU time is that of all nodes with their Lua processes, from the producer's start to the last job."""
+Both connect to one of three or five nodes with fsync, or to one Redis with `appendfsync always`.
+Each figure is the median of {RUNS} interleaved runs, and their range. Sending includes the producer's start.
+CPU time is that of all nodes with their Lua processes, from the producer's start to the end of the run.
+A run ends when 98 % of the jobs are done."""
 SENT, RUN, CPU = "jobs sent per second", "jobs run per second", "CPU ms a job"
 
 

@@ -59,7 +59,8 @@ def losses(samples: Samples) -> str:
     if lines:
         lines.insert(
             0,
-            "Each factor is the median over paired rounds, not the quotient of the figures above.\n"
+            "The factors below compare each system with three nodes of kvnode.\n"
+            "Each is the median of the ratios within the rounds, not the quotient of the figures above.\n"
             f"Factors below {NOTICEABLE} are left out as noise.\n",
         )
     return "\n".join(lines)

@@ -184,6 +184,8 @@ def main() -> None:
         f"A fourth node joins three SQLite nodes. A client sends {RATE} `strong` reads and writes per second, "
         "one at a time, and a latency counts from when its request was due. A failed request ends the benchmark. "
         "The default transfer throttle applies; it limits an idle join of large values. "
+        "A column names the number of keys in the cluster and the size of their values. "
+        "The rates count the keys that the new node receives; idle means without the client. "
         f"Figures are medians of {options.pairs} rounds, with ranges."
     )
     if options.refill:

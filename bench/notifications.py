@@ -21,11 +21,12 @@ from bench.results import in_turn, ratios, spread
 from bench.systems import VALUE, awaited, kvnode, redis_servers
 
 METHOD = (
-    "The time from sending a command until another connection has its {size} bytes, one at a time. "
-    "kvnode: three nodes, with sender and receiver at different ones. Redis: a primary with "
-    "`appendfsync always` and two replicas. Its subscriber is at a replica. Its waiter is at the primary, "
+    "A sample is the time from sending a command until another connection has its {size} bytes. "
+    "Commands are sent one at a time. "
+    "kvnode has three nodes, with sender and receiver at different ones. Redis has a primary with "
+    "`appendfsync always` and two replicas. Its subscriber is at a replica. Its `BLPOP` waits at the primary, "
     "because a replica cannot pop, and no replica is waited for. kvnode syncs both the push and the pop on "
-    "a majority. Median and range of {rounds} rounds of {samples} samples."
+    "a majority. The figures are the median and range of {rounds} rounds of {samples} samples."
 )
 PAUSE_S = 0.01
 """Between two samples, so that the waiter sleeps and the last write is over."""

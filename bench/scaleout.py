@@ -37,9 +37,12 @@ GROUPED = "groups"
 METHOD = f"""\
 **This is a model, not a measurement of nine machines.**
 Each cluster grew from three nodes by single joins, and has a core and {IN_FLIGHT} requests in flight
-for each node. An `MGET` or a pipeline has {PIPELINE} keys, and is one request in the tables.
-Redis clients use mode `strong`.
-Ratios are to three nodes: the median of {ROUNDS} interleaved rounds, and their range."""
+for each node. An `MGET` or a pipeline has {PIPELINE} keys. It counts as eight of the requests in flight,
+but as one request in the tables. Redis clients use mode `strong`. Flushes and the clients' CPU time are left out.
+The cluster "regrouped" ran `kvctl cluster regroup` after its joins, and "groups" kept its groups at each join.
+The second table has absolute numbers, which can be below 1 because requests share messages.
+In the first, larger clusters show their ratio to three nodes:
+the median of {ROUNDS} interleaved rounds, and their range."""
 
 
 def mget(*keys: bytes) -> Operation:

@@ -54,7 +54,8 @@ def main(*sizes: str) -> None:
     publish(
         "starts",
         "One SQLite node holds values of 100 B, half of them `strong`. Ten times, it is killed right after "
-        "30,000 to 100,000 writes. The time is that of the whole restart command.",
+        "30,000 to 100,000 writes. The time is that of the whole restart command. "
+        "The second column says how many of the ten kills came during a flush.",
         table(("keys", "kills in a flush", "best", "median", "worst", "worst / median"), rows),
     )
 

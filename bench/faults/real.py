@@ -33,9 +33,11 @@ RATE, WARM_S, FAULT_S, AFTER_S = 120, 3, 5, 3
 PATIENCE_S = 10
 METHOD = f"""\
 Clients send {RATE} requests a second to a healthy server, while another one has a fault of {FAULT_S} s and
-recovers. A cell is the longest wait in ms, with the requests that failed. kvnode gets all kinds of
-requests of the next section. etcd has three members, and gets puts and linearizable reads through its JSON
-gateway. Only the Python client retries. Servers and clients share the machine."""
+recovers. In the row "restarted", that server is stopped cleanly and started again at once.
+A cell is the longest wait in ms, with the number of failed requests if there were any. kvnode gets a mix of the
+requests in the next section's tables by client, without their last four rows. etcd has three members and gets puts
+and linearizable reads through a follower's JSON gateway. Its columns say which member has the fault.
+Only the Python client retries, and it may also send to the faulty node. Servers and clients share the machine."""
 
 Client = Callable[[int], Awaitable[str]]
 """Sends its request with this number. Returns the failure; nothing for a success."""

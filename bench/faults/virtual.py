@@ -34,7 +34,8 @@ METHOD = f"""\
 Real nodes, ports and client sessions run on a virtual clock: a hop takes 0.1 ms, a sync 0.5 ms, and
 computing no time. A cell is the longest wait in ms of a client that sends {RATE} requests a second to a
 healthy node, while another node has a fault of {FAULT_MS // 1000} s and recovers.
-Clients of the ports do not retry."""
+In the column "restarted", that node stops cleanly, and starts again after half a second.
+Redis, memcached and DynamoDB clients do not retry. The Python client does, and may also ask the faulty node."""
 
 
 def strike(world: World, fault: str, for_ms: int, victim: str = VICTIM) -> None:

@@ -241,7 +241,8 @@ def main() -> None:
             f"Three nodes with engine {options.engine} and default settings, "
             f"each with {options.keys:,} random values of "
             f"{VALUE_BYTES:,} bytes, half of them strong. "
-            f"The kernel's cache of their files is dropped every {DROP_S} s. One run.",
+            f"The kernel's cache of their files is dropped every {DROP_S} s. "
+            "The backup and the restore run with `--rate none`. The figures are from one run.",
             table(("", ""), run.rows()),
         )
         shutil.rmtree(run.site.home)
