@@ -58,6 +58,7 @@ from kvctl.output import natural_list, show, suggest, tally
 from kvnode.config import CLOCK_AHEAD_MAX_MS, MUST_AGREE, SHOULD_AGREE, Settings, keystate
 from kvnode.protocol.annotations import under_replicated
 from kvnode.protocol.checks import depends_on_one_rack, repair_age, unbalanced_members
+from kvnode.protocol.legacy.failures import rejects_scopes
 from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.ring import majority
 
@@ -87,8 +88,6 @@ HELP = {
     "damage": "kvctl repair scrub",
 }
 """What to do next where a rule does not hold, unless the rule itself names something better."""
-UNKNOWN_FIELD = "expected key=, password=, old_password= or cert="
-"""What a node of 0.4.0 says of a line with a scope."""
 STRAYS_NAMED = 10
 
 NOBODY: Mapping[str, str] = {}
@@ -568,7 +567,7 @@ def _without_scopes(cluster: ClusterReport) -> list[str]:
         node
         for node, state in states.items()
         if keystate.SCOPED not in state
-        if in_use or UNKNOWN_FIELD in str(state.get(keystate.RELOAD_PROBLEM))
+        if in_use or rejects_scopes(str(state.get(keystate.RELOAD_PROBLEM)))
     ]
 
 

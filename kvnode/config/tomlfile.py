@@ -130,15 +130,19 @@ def check_keys(given: Iterable[str], known: Collection[str], where: str = "") ->
             raise TomlError(_at(f"unknown key `{shown:.80}`: {nearest(key, known)}", where))
 
 
-def nearest(word: str, known: Collection[str]) -> str:
-    """Half a sentence that offers the known word nearest to a misspelt one, or else all of them."""
+def closest(word: str, known: Collection[str]) -> str | None:
+    """The known word that a misspelt one may mean."""
     from difflib import get_close_matches
 
     by_lower = {name.lower(): name for name in known}
     near = get_close_matches(word[:80].lower(), by_lower, 1)
-    return (
-        f"did you mean `{by_lower[near[0]]}`?" if near else f"known: {', '.join(known) or 'none'}"
-    )
+    return by_lower[near[0]] if near else None
+
+
+def nearest(word: str, known: Collection[str]) -> str:
+    """Half a sentence that offers the known word nearest to a misspelt one, or else all of them."""
+    meant = closest(word, known)
+    return f"did you mean `{meant}`?" if meant else f"known: {', '.join(known) or 'none'}"
 
 
 def _check_all_keys(value: object, info: msgspec.inspect.Type, where: str, path: str) -> None:

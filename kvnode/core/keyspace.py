@@ -23,6 +23,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from kvnode import config
 from kvnode.core.functions import Outcome, Problem
 from kvnode.core.functions.stored import meta_of
 from kvnode.core.registers.round import refuse
@@ -117,6 +118,7 @@ def _convert(stored: bytes) -> str:
     """The command that converts a key. A transaction has several keys, so it names this one."""
     db, key = split_key(stored)
     text, option = key.decode("utf-8", "surrogateescape"), f"--db {db} " * bool(db)
-    if not text.isprintable() or "KEY" in text:
+    too_long = len(shlex.quote(text)) > config.TEXT_CHARS_MAX // 2
+    if too_long or not text.isprintable() or "KEY" in text:
         return f"kvctl convert {option}KEY"
     return f"kvctl convert {option}{'-- ' * text.startswith('-')}{shlex.quote(text)}"

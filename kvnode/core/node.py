@@ -438,7 +438,9 @@ class Node:
         self._judge.drop_for_bug(sender, type(message).__name__, why)
         if not isinstance(sender, str):
             rid = getattr(message, "rid", 0)
-            failed = m.Failed.of(causes.BUG(), rid, local.routes.epoch, maybe_applied=True)
+            failed = m.Failed.of(
+                causes.BUG(node=local.me), rid, local.routes.epoch, maybe_applied=True
+            )
             local.outbox.send(sender, failed)
 
     def lost(self, peer: NodeId) -> None:

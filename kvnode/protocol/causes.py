@@ -350,7 +350,7 @@ COORDINATOR_LOST = Cause(
 BUG = Cause(
     "bug",
     Error.INDETERMINATE,
-    "the node could not serve this request, because of a bug in kvnode",
+    "{node} could not serve this request, because of a bug in kvnode",
     _CHECK,
 )
 

@@ -332,6 +332,7 @@ NODE_REMOVED = _declare(
     "{node} is no longer a member of cluster {cluster}, as of epoch {epoch:d}. A removed "
     "member cannot rejoin with its data: to use this machine again, start it on an empty "
     "directory",
+    logged_as=WARNING,
 )
 LEAVE_FINISHED = _declare(
     "leave_finished",

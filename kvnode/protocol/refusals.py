@@ -57,6 +57,11 @@ def sentence_of(code: str) -> str:
     return SENTENCES.get(code, code)
 
 
+def with_detail(code: str, detail: str) -> str:
+    """A refusal that travels in words, because an operator needs more. No receiver can compare it."""
+    return f"{SENTENCES[code]}: {detail}"
+
+
 def state_of(code: str) -> str:
     """A refusal as `--explain` reports it. Three of them are states, which programs compare."""
     return code if code in (UNREADABLE, RECOVERING, BUSY) else sentence_of(code)

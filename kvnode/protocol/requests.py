@@ -613,7 +613,7 @@ class Failed(Wire, frozen=True, tag=23):
             epoch=epoch,
             error=failure.error,
             message=failure.frozen or failure.sentence,
-            hint=failure.hint,
+            hint=failure.hint[: config.TEXT_CHARS_MAX],
             cause=failure.cause,
             plain=failure.sentence if failure.frozen else "",
             **outcome,

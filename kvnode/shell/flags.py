@@ -16,7 +16,7 @@ import msgspec
 
 from kvnode import __version__
 from kvnode.config import PRESETS, Settings
-from kvnode.config.tomlfile import TomlError, check_keys, convert, nearest, read_toml
+from kvnode.config.tomlfile import TomlError, check_keys, closest, convert, read_toml
 from kvnode.protocol.reports import Setting
 
 PREFIX = "KVNODE_"
@@ -203,9 +203,7 @@ def _misspelt(environment: Mapping[str, str], known: list[str]) -> tuple[str, ..
     """
     unknown = (name for name in environment if name.startswith(PREFIX) and name not in known)
     bare = [name.removeprefix(PREFIX) for name in known]
-    hints = ((name, nearest(name.removeprefix(PREFIX), bare)) for name in sorted(unknown))
+    meant = ((name, closest(name.removeprefix(PREFIX), bare)) for name in sorted(unknown))
     return tuple(
-        f"{name} is not used: {hint.replace('`', '`' + PREFIX, 1)}"
-        for name, hint in hints
-        if hint.startswith("did you mean")
+        f"{name} is not used: did you mean `{PREFIX}{near}`?" for name, near in meant if near
     )

@@ -14,7 +14,7 @@ from botocore.exceptions import ClientError
 from msgspec.structs import replace
 
 from kvctl import Client, Refused
-from kvctl.facts.rules import UNKNOWN_FIELD, findings
+from kvctl.facts.rules import findings
 from kvnode.auth.guard import Guard
 from kvnode.auth.identities import AuthProblem, Identities, parse_identities
 from kvnode.auth.roles import Role, action_of
@@ -27,6 +27,7 @@ from kvnode.fronts.protocols import COMMAND_ROLES
 from kvnode.fronts.redis.commands import PARENTS, SPECS
 from kvnode.fronts.redis.scopes import RULES
 from kvnode.protocol import messages as m
+from kvnode.protocol.legacy.failures import UNKNOWN_FIELD
 from kvnode.protocol.notifications import Publication, WatchKeys
 from kvnode.protocol.queues import AskQueues
 from kvnode.protocol.redis.databases import STORED, TABLES, stored_key

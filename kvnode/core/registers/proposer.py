@@ -378,7 +378,7 @@ class Proposer:
             raise
         except Exception as bug:  # noqa: BLE001 -- the other rounds of its batch are not to suffer
             self._outbox.soon(partial(_raise, bug), one.ask)
-            return causes.BUG()
+            return causes.BUG(node=self._local.me)
 
     def _holds_the_same(self, one: Round) -> bool:
         """Whether this node's own register has the value that a round has found."""

@@ -104,7 +104,7 @@ class CoreApi:
             raise
         except Exception as bug:  # noqa: BLE001 -- it is reported when the next turn begins
             self.local.outbox.soon(partial(_raise, bug), None)
-            value = self.errors.of_bug(causes.BUG().sentence)
+            value = self.errors.of_bug(causes.BUG(node=self.local.me).sentence)
         then(value)
 
     def spawn(self, coroutine: Coroutine[Any]) -> Future:

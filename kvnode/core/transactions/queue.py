@@ -37,7 +37,7 @@ from kvnode.protocol.types import Millis
 
 _OWN_FAULTS = (Error.INVALID, Error.CONFLICT, Error.REFUSED)
 """The errors that one transaction may cause for its whole batch."""
-_BUG = Failed.of(causes.BUG(), maybe_applied=True)
+_BUG = Failed.of(causes.BUG(node="this node"), maybe_applied=True)
 
 
 class NextBatch(Struct, eq=False):

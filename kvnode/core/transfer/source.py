@@ -116,7 +116,7 @@ class Source:
         if request.purpose is not Purpose.MOVE and sender not in peers:
             return refusals.NOT_SHARED
         if partition in standing.incomplete:
-            return refusals.ONLY_COPY_DAMAGED
+            return refusals.with_detail(refusals.ONLY_COPY_DAMAGED, f"partition {partition}")
         if request.purpose is Purpose.VOTES:
             if partition in standing.unheard:
                 return RECOVERING
@@ -191,7 +191,7 @@ class Source:
             else:
                 complete = False
         if made.damaged and len(local.routes.owners[request.partition]) == 1:
-            return refusals.ONLY_COPY_DAMAGED
+            return refusals.with_detail(refusals.ONLY_COPY_DAMAGED, repr(made.damaged[0][:60]))
         refill = request.purpose in (Purpose.REFILL, Purpose.RECORDS)
         return "" if made.data and (complete or refill) else UNREADABLE
 

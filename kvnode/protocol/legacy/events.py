@@ -273,6 +273,12 @@ def upgraded(event: Event) -> Event:
     return replace(event, level=min(levels, key=LEVELS.index, default=INFO))
 
 
+def logged_text(occurrence: Occurrence) -> str:
+    """The sentence for the log and stderr, where an older kvctl reads why a node has stopped."""
+    is_read = occurrence.type in (events.NODE_LEFT, events.NODE_FAILED_BY_FAULT)
+    return frozen_text(occurrence) if is_read else occurrence.text
+
+
 def frozen_text(occurrence: Occurrence) -> str:
     """The sentence that an audit record stores. Its format has no place for values."""
     return render(_SENT[occurrence.type], dict(occurrence.pairs))

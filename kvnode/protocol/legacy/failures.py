@@ -141,6 +141,9 @@ REFUSAL_CODES = {
 WRONG_OPERAND = "An operand in the update expression has an incorrect data type"
 """A sentence of DynamoDB's. The owner of an item sends such errors as text alone."""
 
+UNKNOWN_FIELD = "expected key=, password=, old_password= or cert="
+"""What a node of 0.4.0 says of an identity with a scope."""
+
 _WHOLE = {row.template: name for name, row in FROZEN.items() if not row.pattern}
 _PATTERNS = [(row.pattern, name) for name, row in FROZEN.items() if row.pattern]
 
@@ -164,3 +167,8 @@ def has_sentence(text: str, name: str, template: str) -> bool:
 def is_wrong_operand(sentence: str) -> bool:
     """Whether an item's owner has answered with `WRONG_OPERAND`."""
     return sentence == WRONG_OPERAND
+
+
+def rejects_scopes(reload_problem: str) -> bool:
+    """Whether a node has failed to reload its identities because it knows no scopes."""
+    return UNKNOWN_FIELD in reload_problem
