@@ -368,5 +368,5 @@ def test_a_value_that_is_not_chosen_does_not_exist(seed: int) -> None:
 def test_the_refusal_of_a_key_whose_quoted_name_is_very_long_reaches_the_client(world):
     key = "'" * 1_000
     world.wait(world.put(key, "1", "n1"))
-    failed = world.wait(world.put(key, "2", "n1", mode=STRONG)).failed
+    failed = world.wait(world.put(key, "2", "n1", mode="strong")).failed
     assert (failed.cause, failed.hint) == (causes.EVENTUAL_KEY, "kvctl convert KEY")
