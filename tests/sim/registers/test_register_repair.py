@@ -288,7 +288,7 @@ def test_registers_that_nobody_repairs_never_converge(
     plant(monkeypatch)
     world = World(seed=1, settings=OFTEN)
     miss_a_write(world, "k")
-    with pytest.raises(AssertionError, match="converged False"):
+    with pytest.raises(AssertionError, match="replicas differ"):
         world.converge(many(30_000, 120_000))
 
 

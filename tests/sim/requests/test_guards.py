@@ -213,7 +213,7 @@ def test_a_node_that_swallows_an_answer_ends_the_run(monkeypatch: pytest.MonkeyP
     """The simulator holds each node to it: whoever asked is told, by the deadline, of something."""
     monkeypatch.setattr(Reader, "answer", lambda *_: None)
     world = world_of(3)
-    with pytest.raises(AssertionError, match="was told nothing"):
+    with pytest.raises(AssertionError, match="got no reply"):
         world.wait(world.get("k", via="n1", timeout_ms=300))
         world.run(500)
 

@@ -22,6 +22,7 @@ from tests.harness.core.voting import (
 )
 from tests.harness.sim.guarding import world_of
 from tests.harness.sim.registers import accepted
+from tests.harness.sim.schedules import stored
 
 SIMULATE = ["simulate", "--clients", "redis", "--profile", "hostile", "--minutes", "1"]
 
@@ -47,6 +48,11 @@ def test_the_verdict_counts_what_was_judged(more: str, capsys: pytest.CaptureFix
     said = json.loads(capsys.readouterr().out)
     assert (said["linearizable"], said["histories"]) == (True, said["keys"])
     assert said["ops"] > said["acked"] > said["indeterminate"] > 0
+
+
+def test_a_value_lives_until_its_expiry_and_no_longer() -> None:
+    report = run(stored("reads_around_an_expiry"))
+    assert report.passed, report.judgement
 
 
 def test_a_part_of_a_case_runs_the_same_each_time() -> None:
