@@ -1,6 +1,6 @@
 """`make test-calm`: seeds in which nothing breaks, judged by the stricter claims of a calm cluster.
 
-Half of them draw workloads that meet on shared keys, and the others each kind of client by itself.
+Half of them have workloads that meet on shared keys, and the others each kind of client by itself.
 
     python -m bench.calm [COUNT [FIRST [JOBS]]]
 """
@@ -15,6 +15,7 @@ from collections import Counter
 from msgspec.structs import replace
 
 from bench.mixed import WANTED as MIXED
+from bench.mixed import with_clients
 from bench.replays import REPLAYED, run_campaign
 from bench.seeds import KINDS
 from bench.variations import report_variations
@@ -35,7 +36,7 @@ def main() -> int:
     options = parser.parse_args()
     seeds_of: dict[Wanted, list[int]] = {}
     for seed in range(options.first, options.first + options.count):
-        seeds_of.setdefault(TURNS[seed % len(TURNS)], []).append(seed)
+        seeds_of.setdefault(with_clients(TURNS[seed % len(TURNS)], seed), []).append(seed)
     variations = Counter[str]()
     passed = operations = 0
     for kind, seeds in seeds_of.items():

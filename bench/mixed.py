@@ -1,4 +1,4 @@
-"""`make test-mixed`: hostile seeds that each draw their workloads, so that all features meet on the same keys.
+"""`make test-mixed`: hostile seeds in which all features meet on the same keys.
 
 Promises: seeds run on three to nine nodes. Half of them reshape or regroup, and a quarter of each half
 upgrade. Half of all keep groups. A seed that fails is shown with the command that runs it again.
@@ -25,6 +25,7 @@ from kvctl.scenarios.verdict import Verdict
 from kvnode.protocol.ring import PLACEMENTS
 from kvnode.sim.cases.case import Case
 from kvnode.sim.cases.variations import ALWAYS_POSSIBLE, WHEN_MIXED, WITH_FAULTS
+from kvnode.sim.presets import ANY_CLIENTS, MIXED
 from kvnode.sim.workloads.features import APART, Feature, pairs_of
 from kvnode.sim.world.clock import derive
 
@@ -40,10 +41,17 @@ class WithCopies(Wanted, frozen=True, kw_only=True):
 
 
 WANTED = WithCopies(mode="strong", clients="any", profile="hostile", seconds=4, rate=32)
-PAIRS_SEEDS_MIN = 500
+PAIRS_SEEDS_MIN = 750
 """Fewer seeds may miss the rarest pairs by chance."""
 NODES = {3: 4, 4: 3, 5: 3, 6: 2, 7: 1, 8: 1, 9: 1}
 """Size -> how often it is drawn. The time of a seed grows with its nodes, whose mean is five."""
+
+
+def with_clients(wanted: Wanted, seed: int) -> Wanted:
+    """A third of the seeds of `any` run `mixed`, because further clients rule out some variations."""
+    if wanted.clients == ANY_CLIENTS and not derive(seed, "preset").randrange(3):
+        return replace(wanted, clients=MIXED)
+    return wanted
 
 
 def verdicts(seeds: range, wanted: Wanted, sizes: Sequence[int], jobs: int) -> Iterator[Verdict]:
@@ -54,7 +62,7 @@ def verdicts(seeds: range, wanted: Wanted, sizes: Sequence[int], jobs: int) -> I
         # Workloads and upgrades follow from the low bits of a seed. Each meets both placements.
         placement = PLACEMENTS[seed.bit_count() % 2]
         kind = replace(wanted, nodes=nodes, reshape=bool(seed // 2 % 2), placement=placement)
-        groups[kind].append(seed)
+        groups[with_clients(kind, seed)].append(seed)
     for kind, group in groups.items():
         yield from run_campaign(group, kind, jobs)
 

@@ -12,6 +12,7 @@ in the order of `workloads/registry.py`, and for `check` in the reverse order:
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from traceback import walk_tb
 
 from msgspec.structs import replace
 
@@ -22,6 +23,7 @@ from kvnode.sim.cases.limits import in_force, tiny_limits
 from kvnode.sim.cases.report import CaseReport
 from kvnode.sim.cases.sides import sides
 from kvnode.sim.judge.check import Judgement, Violation, combined
+from kvnode.sim.judge.search import TooMuch
 from kvnode.sim.workloads.backups import planned_restore
 from kvnode.sim.workloads.base import HEALS_WITHIN_MS, RunContext, Tools, Workload
 from kvnode.sim.workloads.nemesis import Nemesis
@@ -51,6 +53,8 @@ def run_case(case: Case, tools: Tools, tell: Tell | None = None) -> CaseReport:
         except AssertionError as error:
             claim = "heals" if isinstance(error, NoProgress) else "invariants_hold"
             run.violations.append(Violation(claim, b"", str(error) or _where(error)))
+        except TooMuch:
+            return _report(run, "a history takes too long to check, so the run has ended early")
         return _report(run)
 
 
@@ -104,7 +108,7 @@ def _world_of(case: Case, tools: Tools, tell: Tell | None) -> World:
     return world
 
 
-def _report(run: RunContext) -> CaseReport:
+def _report(run: RunContext, *unjudged: str) -> CaseReport:
     case, world, nemesis = run.case, run.world, run.find(Nemesis)
     parts = [workload.judgement() for workload in run.workloads]
     for workload in run.workloads:
@@ -113,8 +117,8 @@ def _report(run: RunContext) -> CaseReport:
             run.violations += calm.failed_commands(workload.replies)
     return CaseReport(
         seed=case.seed,
-        judgement=combined([Judgement(violations=run.violations), *parts]),
-        outcomes=dict(sorted(run.outcomes.items())),
+        judgement=combined([Judgement(violations=run.violations, unjudged=[*unjudged]), *parts]),
+        outcomes=dict(sorted((+run.outcomes if case.mixed else run.outcomes).items())),
         faults=dict(sorted(nemesis.faults.items())),
         changes=dict(sorted(nemesis.changes.items())),
         pairs=dict(sorted(run.meetings.counts.items())),
@@ -128,8 +132,5 @@ def _report(run: RunContext) -> CaseReport:
 
 
 def _where(error: AssertionError) -> str:
-    at = error.__traceback__
-    assert at is not None
-    while at.tb_next is not None:
-        at = at.tb_next
-    return f"an assertion failed in {at.tb_frame.f_code.co_qualname}, line {at.tb_lineno}"
+    *_, (frame, line) = walk_tb(error.__traceback__)
+    return f"an assertion failed in {frame.f_code.co_qualname}, line {line}"

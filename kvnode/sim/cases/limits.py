@@ -15,6 +15,7 @@ from typing import Self
 from msgspec.structs import force_setattr
 
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.sim.world.costs import SCALE
 from kvnode.sim.world.world import World
 
@@ -42,6 +43,13 @@ TINY = {
 """Limit -> the range of its tiny values. The requests of groups stay below all of them."""
 SETTINGS = ("max_pair_bytes", "max_transaction_bytes")
 """The limits that are settings. One counts as reached if an error names it."""
+SIZE_CAUSES = (
+    causes.TOO_MANY_ELEMENTS,
+    causes.READS_TOO_MANY_PAGES,
+    causes.WRITES_TOO_MANY_PAGES,
+    causes.TOO_MANY_SCRIPT_RUNS,
+    causes.TRANSACTION_OVER_BUDGET,
+)
 WORK_BYTES = (
     "TURN_BYTES_MAX",
     "BATCH_BYTES_TARGET",
@@ -64,6 +72,12 @@ WORK_BYTES = (
 def draw_limits(rng: Random) -> tuple[tuple[str, int], ...]:
     """Tiny values for about half of the limits: the lowest one hides those behind it."""
     return tuple((name, rng.randint(*span)) for name, span in TINY.items() if rng.randrange(2))
+
+
+def names_size_limit(error: str) -> bool:
+    """Whether a command on a stream, or one before it in its pipeline, has exceeded a tiny limit."""
+    texts = "reply of a script has at most", "earlier command of this pipeline could not read"
+    return any(text in error for text in texts) or any(c.appears_in(error) for c in SIZE_CAUSES)
 
 
 def scaled_bounds() -> dict[str, int]:

@@ -49,7 +49,7 @@ class Interval(Struct, Generic[OpT], kw_only=True, eq=False):
     """If not, its outcome is unknown, and it may be left out."""
     writes: bool = True
     requires: Interval[OpT] | None = None
-    """An operation that has taken effect before it. If that is unknown, it must not end earlier."""
+    """An operation that has taken effect before it."""
     signature: Hashable = None
     """Equal for unknown operations that no reply can tell apart."""
 
@@ -87,6 +87,8 @@ class Prefix(NamedTuple, Generic[StateT]):
     """Bit `i` is set if it has the answered operation `first + i`."""
     spent: int
     """A bit for each unknown operation that it has, or for which it is too late."""
+    applied: int
+    """The bits of those that it has, and that another operation requires."""
     state: StateT
 
 
@@ -125,7 +127,7 @@ class Search(Generic[OpT, StateT]):
         if not self._answered:
             return None
         # The most advanced prefix goes first, and among equals the one that was found first.
-        queues = {0: deque([Prefix(0, 0, 0, self._model.initial)])}
+        queues = {0: deque([Prefix(0, 0, 0, 0, self._model.initial)])}
         at = 0
         while at >= 0:
             if not queues.get(at):
@@ -175,28 +177,29 @@ class Search(Generic[OpT, StateT]):
 
     def _has(self, prefix: Prefix[StateT], each: Interval[OpT]) -> bool:
         if not each.answered:
-            return bool(prefix.spent & self._bits[each])
+            return bool(prefix.applied & self._bits[each])
         offset = self._places[each] - prefix.first
         return offset < 0 or bool(prefix.ahead >> offset & 1)
 
     def _extended(
         self, prefix: Prefix[StateT], each: Interval[OpT], state: StateT
     ) -> Prefix[StateT]:
-        first, ahead, spent, _ = prefix
+        first, ahead, spent, applied, _ = prefix
         if each.answered:
             ahead |= 1 << (self._places[each] - first)
         else:
             spent |= self._bits[each]
+            applied |= self._bits[each] & self._required
         while ahead & 1:
             first += 1
             ahead >>= 1
-        return Prefix(first, ahead, spent | self._closes[each], state)
+        return Prefix(first, ahead, spent | self._closes[each], applied, state)
 
     def _is_new(self, prefix: Prefix[StateT]) -> bool:
         """Whether no known way to this state can do all that this one can."""
-        first, ahead, spent, state = prefix
+        first, ahead, spent, applied, state = prefix
         # To have spent an unknown operation is no loss if another one requires it.
-        place = first, ahead, spent & self._required, self._model.fingerprint(state)
+        place = first, ahead, applied, self._model.fingerprint(state)
         ways = self._seen.setdefault(place, [])
         self._steps_left -= len(ways) // 16
         if self._steps_left < 0:

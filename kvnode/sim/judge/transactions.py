@@ -17,7 +17,6 @@ from typing import NamedTuple, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
-from kvnode.protocol import causes
 from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.redis import (
     MAYBE_DONE,
@@ -42,7 +41,8 @@ FORGET = b"FORGET"
 ENDED = b"\0"
 """Before a key, in a store: the value that has expired under that key."""
 NO_SUCH_KEY = ErrorReply("ERR no such key")
-OF_MODE = causes.EVENTUAL_KEY, causes.STRONG_KEY
+ANSWERS = ("no such key", "mode", "not an integer")
+"""An error with these words says something of a value, and is checked as an answer."""
 
 
 class Value(NamedTuple):
@@ -124,7 +124,7 @@ def is_answer(reply: Reply) -> bool:
     """
     if not isinstance(reply, ErrorReply):
         return True
-    if reply in (NO_SUCH_KEY, NO_NUMBER) or any(cause.appears_in(reply.text) for cause in OF_MODE):
+    if reply.text.startswith("ERR") and any(words in reply.text for words in ANSWERS):
         return True
     return not reply.text.startswith((*MAYBE_DONE, *NOT_DONE, "EXECABORT"))
 

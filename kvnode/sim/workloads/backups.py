@@ -146,10 +146,8 @@ class RestoreOperator(Workload):
         if self._due:
             self.world.run(self._due.at_ms - self.case.restore_stage_ms)
             self._restore(self._due.count)
-            later, clients = (
-                self.case.restore_stage_ms + RESTORED_FROM_MS,
-                self.run.find(SharedClients),
-            )
+            later = self.case.restore_stage_ms + RESTORED_FROM_MS
+            clients = self.run.find(SharedClients)
             clients.schedule([op for op in clients.ops if op.at_ms >= later], later)
 
     def _restore(self, interrupted_after: int) -> None:
@@ -202,7 +200,9 @@ class RestoreOperator(Workload):
         run = self.run
         if not run.backups:
             back_up(run)
-        elif run.restored and (after := run.tools.backup(self.world)):
+        elif run.restored:
+            if not (after := run.tools.backup(self.world)):
+                raise NoProgress("after the restore, a backup fails")
             idle = {key for each in run.workloads if not each.joins_restore for key in each.keys}
             for key, value in sorted(_lasting(run.restored, idle) ^ _lasting(after, idle)):
                 self.fail("no_lost_write", key, f"the restore has lost or added {value!r}")

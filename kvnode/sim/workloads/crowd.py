@@ -45,16 +45,16 @@ class Crowd(Workload):
         if not case.crowd:
             return
         run.lua.script_takes = self._charge
-        self._send_after(0, (b"MSET", *[word for key in VALUES for word in (key, self._value())]))
-        self._send_after(0, (b"RPUSH", LIST, self._value(), self._value()))
+        pairs = [word for key in VALUES for word in (key, self._value())]
+        self.after(0, self._send, (b"MSET", *pairs))
+        self.after(0, self._send, (b"RPUSH", LIST, self._value(), self._value()))
         begins = rng.randrange(case.lasts_ms // 2)
         workers = min(case.crowd // 2, BACKLOG_MS // max(1, case.script_ms))
         for _ in range(workers):
-            self._send_after(
-                begins + rng.randrange(50), (b"EVAL", COUNT, b"2", *COUNTERS), WORKER_ROUNDS
-            )
+            script = b"EVAL", COUNT, b"2", *COUNTERS
+            self.after(begins + rng.randrange(50), self._send, script, WORKER_ROUNDS)
         for _ in range(case.crowd - workers):
-            self._send_after(begins + rng.randrange(50), self._large_request())
+            self.after(begins + rng.randrange(50), self._send, self._large_request())
 
     def _charge(self, source: bytes) -> Tenths:
         self._evaluations += source == COUNT
@@ -76,10 +76,7 @@ class Crowd(Workload):
         ]
         return self.rng.choices(choices, (8, 8, 8, 1, 1))[0]
 
-    def _send_after(self, ms: int, words: Words, rounds: int = 1) -> None:
-        self.after(ms, self._send, words, rounds)
-
-    def _send(self, words: Words, rounds: int) -> None:
+    def _send(self, words: Words, rounds: int = 1) -> None:
         self.send(
             SIZES_DATABASE, [words], partial(self._on_reply, words, rounds, self.world.now_ms)
         )
@@ -97,7 +94,7 @@ class Crowd(Workload):
             if any(value != value[:1] * VALUE_BYTES for value in values):
                 self._problems.append(f"{name!r} got a value that nobody wrote")
         if rounds > 1:
-            self._send_after(0, words, rounds - 1)
+            self.after(0, self._send, words, rounds - 1)
 
     def check(self) -> None:
         if not self.case.crowd:

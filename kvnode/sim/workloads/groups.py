@@ -12,6 +12,7 @@ from random import Random
 from typing import Any
 
 from kvnode.sim.cases.case import GROUPS, Case, Load, PlannedOp, packet_op
+from kvnode.sim.cases.limits import names_size_limit
 from kvnode.sim.judge.check import Judgement
 from kvnode.sim.judge.groups import GroupHistory, ReceivedEntry
 from kvnode.sim.judge.history import Fate
@@ -21,7 +22,6 @@ from kvnode.sim.workloads.base import RunContext, Workload, fate_of
 from kvnode.sim.workloads.features import Feature
 from kvnode.sim.workloads.packets import EXEC, MULTI
 from kvnode.sim.world.clock import Tenths, derive
-from kvnode.sim.world.world import NoProgress
 
 STREAMS, GROUP_NAMES = (b"jobs", b"mail"), (b"workers", b"auditors")
 SHARES = {"add": 30, "read": 18, "wait": 14, "both": 8, "own": 8, "claim": 12, "move": 10}
@@ -60,10 +60,6 @@ def _packet(rng: Random, stream: bytes, group: bytes, consumer: bytes, number: i
     return packets[rng.choices(list(SHARES), list(SHARES.values()))[0] if number else "add"]
 
 
-def _creation(stream: bytes, group: bytes) -> Words:
-    return b"XGROUP", b"CREATE", stream, group, b"0", b"MKSTREAM"
-
-
 class GroupClients(Workload):
     """Each packet has a connection of its own. Beside other workloads, some commands run in scripts."""
 
@@ -92,7 +88,7 @@ class GroupClients(Workload):
             self.after(max(0.1, op.at_ms), self._act, op)
 
     def _create_groups(self) -> None:
-        self._send([_creation(*pair) for pair in self._histories])
+        self._send([(b"XGROUP", b"CREATE", *pair, b"0", b"MKSTREAM") for pair in self._histories])
 
     def _act(self, op: PlannedOp) -> None:
         commands, meetings = op.commands, self.run.meetings
@@ -138,7 +134,8 @@ class GroupClients(Workload):
             self._create_groups()
         elif not text.startswith("BUSYGROUP"):
             refused = fate_of(ErrorReply(text)) is Fate.FAILED and self.case.size_limits
-            self.replies["over_limit" if refused else text.split(maxsplit=1)[0].lower()] += 1
+            allowed = refused and names_size_limit(text)
+            self.replies["over_limit" if allowed else text.split(maxsplit=1)[0].lower()] += 1
 
     def _on_result(self, words: Words, reply: Any, invoked: Tenths) -> None:
         match words:
@@ -179,7 +176,7 @@ class GroupClients(Workload):
             if replies and not isinstance(replies[-1], ErrorReply):
                 return replies[-1]
             self.world.run(DRAIN_PAUSE_MS)
-        raise NoProgress(f"after the faults have ended, {words} gets {replies[-1:]}")
+        raise AssertionError(f"after the faults have ended, {words} gets {replies[-1:]}")
 
     def settle(self) -> None:
         """Drain every group, and check it. A restored stream has the entries from before its backup."""
@@ -210,7 +207,7 @@ class GroupClients(Workload):
             claim = b"XAUTOCLAIM", stream, group, consumer, b"0", b"-", b"COUNT", b"%d" % count
             if entries := self._insist(*claim)[1]:
                 self._insist(b"XACK", stream, group, *(entry_id for entry_id, _ in entries))
-        raise NoProgress(f"group {group!r} of {stream!r} cannot be drained")
+        raise AssertionError(f"group {group!r} of {stream!r} cannot be drained")
 
     def judgement(self) -> Judgement:
         unknown = sum(self.replies[word.lower()] for word in MAYBE_DONE)

@@ -213,7 +213,6 @@ class NativeWorkload(Workload):
 
     def share(self, op: PlannedOp, node: NodeId) -> None:
         (_, key, *values), db, mode = op.commands[0], database_of(op.key), MODES[op.mode]
-        end = self.run.meetings.begin(self.features[0], [stored_key(db, key)])
 
         def send(request: Get | Put, then: Callable[[Call], None]) -> Call:
             via = NodeId("") if self.case.routes(op) else node
@@ -224,8 +223,8 @@ class NativeWorkload(Workload):
 
         def write(read: Call) -> None:
             if not (values and isinstance(read.result, Got)):
-                end()
                 return
+            end = self.run.meetings.begin(self.features[0], [stored_key(db, key)])
             put = Put(0, key, values[0], DEFAULT, mode, TIMEOUT_MS, author=TO_BE_NAMED, db=db)
             if read.values:
                 put = replace(put, context=read.context.token)

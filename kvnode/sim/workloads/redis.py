@@ -104,7 +104,8 @@ class RedisClients(Workload):
 
     def share(self, op: PlannedOp, node: NodeId) -> None:
         run, db = self.run, database_of(op.key)
-        end = run.meetings.begin(Feature.COMMAND, [stored_key(db, op.commands[0][1])])
+        written = [stored_key(db, key) for name, key, *_ in op.commands if name != b"GET"]
+        end = run.meetings.begin(Feature.COMMAND, written)
         run.packets.converse(f"c{op.number}", op.key, run.connect(node, db), op.commands, end)
 
     def check(self) -> None:

@@ -56,6 +56,8 @@ LIES = {
     "expiry undone": ("SET a > OK, EXPIRE 1 > -UNSURE, GET > nil, GET > {}", "nil", "a"),
     "expiry outlives a SET": ("SET a > OK, EXPIRE 1 > 1 & SET b > OK, GET > {}", "b", "nil"),
     "a false error": ("SET a > OK, GET > -ERR {}", "no member", "no such key"),
+    "a false error of a script": ("GET > -ERR {} script: x", "no member", "no such key"),
+    "a false mode": ("SET a > OK, GET > -ERR {}", "no member", "written in another mode"),
 }
 
 

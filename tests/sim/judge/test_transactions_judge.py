@@ -202,3 +202,15 @@ def test_the_checker_agrees_with_trying_every_order() -> None:
         verdicts.append(any_order([t for t in history if t.possible], {}))
         assert verdicts[-1] == (unserializable(history) is None), seed
     assert 50 < sum(verdicts) < 250
+
+
+@pytest.mark.parametrize(("a", "fits"), [(b"1", True), (None, False)])
+def test_a_late_write_needs_the_one_before_it_in_its_packet(a: bytes | None, fits: bool) -> None:
+    """The first read comes when the first write is no longer likely, and the second still is."""
+    history = [
+        *packet(did("SET a 1", NO_REPLY, 0, 10), did("SET b 1", NO_REPLY, 0, 20)),
+        did("MGET a b", [[None, None]], 20_015, 20_016),
+        did("MGET a b", [[a, b"1"]], 30_000, 30_001),
+    ]
+
+    assert (unserializable(history) is None) == fits

@@ -18,7 +18,8 @@ from tests.harness.sim.short_seeds import run
 DAY = int(os.environ.get("KVSIM_DAY", str(int(time.time()) // 86_400)))
 A_DAY = 5
 FOUND_A_BUG = (75, 94, 98, 107, 146, 179)
-"""Of `tests/sim/seeds/test_seeds.py`, which runs them among others."""
+"""Of `tests/sim/seeds/test_seeds.py`, which runs them among others. Their harness draws its own
+operations and faults, so no change of a preset or a workload of `kvnode/sim` alters them."""
 
 
 @pytest.mark.slow

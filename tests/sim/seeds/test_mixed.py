@@ -7,16 +7,22 @@ import pkgutil
 from collections import Counter
 from itertools import combinations
 from textwrap import dedent
+from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
-from bench.mixed import PAIRS_SEEDS_MIN, report_pairs
+from bench.mixed import PAIRS_SEEDS_MIN, WANTED, report_pairs, with_clients
 from kvctl.cli import run as kvctl
 from kvctl.scenarios.simulating import Wanted, run, run_all
+from kvctl.scenarios.tools import SimTools
+from kvnode.protocol import causes
 from kvnode.sim import workloads
 from kvnode.sim.cases.breaker import FAULTS
-from kvnode.sim.cases.case import KINDS
+from kvnode.sim.cases.case import KINDS, Case
+from kvnode.sim.cases.limits import names_size_limit
 from kvnode.sim.judge.history import Fate
+from kvnode.sim.judge.search import TooMuch
 from kvnode.sim.judge.serial import unserializable
 from kvnode.sim.judge.transactions import Transaction
 from kvnode.sim.presets import possible_pairs
@@ -25,6 +31,7 @@ from kvnode.sim.workloads.base import Workload
 from kvnode.sim.workloads.features import Feature
 from kvnode.sim.workloads.history import UNSURE
 from kvnode.sim.workloads.registry import CHANCES, WORKLOADS
+from kvnode.sim.workloads.shared.plan import DELEGATED
 from tests.harness.sim.schedules import parse, stored, text_of
 from tests.harness.source import ROOT
 
@@ -39,6 +46,7 @@ def test_every_pair_of_features_that_can_meet_does_and_nothing_is_lost() -> None
     for verdict in run_all(range(1, SEEDS_MAX + 1), wanted, 1):
         assert verdict.passed, verdict.explain()
         assert verdict.report.pairs.keys() <= set(PAIRS), "a pair has met that is said not to"
+        assert all(verdict.report.outcomes.values())
         missing -= verdict.report.pairs.keys()
         if not missing:
             break
@@ -107,7 +115,66 @@ def test_the_recipe_adds_a_kind_of_client(monkeypatch) -> None:
 
 def test_an_unknown_workload_is_a_usage_error(capsys) -> None:
     assert kvctl(["simulate", "--clients", "redis,nobody"]) == 2
-    assert "not 'nobody'" in capsys.readouterr().err
+    error = capsys.readouterr().err
+    assert "not 'nobody'" in error
+    assert all(name in error for name in CHANCES)
+
+
+def test_a_third_of_a_campaign_runs_mixed_whatever_else_follows_from_the_seed() -> None:
+    seeds = [seed for seed in range(900) if with_clients(WANTED, seed).clients == "mixed"]
+
+    assert 260 < len(seeds) < 340
+    assert len({seed % 48 for seed in seeds}) == 48
+
+
+def small_case(clients: str) -> Case:
+    return Wanted(clients=clients, profile="calm", seconds=1, rate=1, nodes=3).case(2)
+
+
+@pytest.mark.parametrize(
+    ("name", "search"), [("cache", "unexplained"), ("sizes", "first_unexplained")]
+)
+def test_a_history_that_takes_too_long_is_unjudged(name, search, monkeypatch) -> None:
+    monkeypatch.setattr(f"kvnode.sim.workloads.{name}.{search}", Mock(side_effect=TooMuch))
+
+    report = run(replace(small_case(name), size_limits=(("QUEUED_MAX", 7),)))
+
+    assert report.judgement.unjudged and not report.claims and not report.passed
+
+
+def test_a_backup_that_fails_after_the_restore_fails_the_run(monkeypatch) -> None:
+    restore = SimTools.restore
+
+    def restore_and_break_backups(*args):
+        monkeypatch.setattr(SimTools, "backup", lambda *_: None)
+        return restore(*args)
+
+    monkeypatch.setattr(SimTools, "restore", restore_and_break_backups)
+
+    assert run(small_case("restore")).claims == {"heals"}
+
+
+def test_only_the_writes_of_other_workloads_meet_a_feature() -> None:
+    case = small_case("native,registers,redis,restore")
+    reads = tuple(
+        replace(op, commands=((b"GET", op.commands[0][1]),))
+        if op.condition.startswith(DELEGATED)
+        else op
+        for op in case.ops
+    )
+    features = {Feature.CONTEXT, Feature.CONDITION, Feature.COMMAND}
+
+    def met(case: Case) -> set[str]:
+        return {name for pair in run(case).pairs for name in pair.split("+")}
+
+    assert features & met(case)
+    assert not features & met(replace(case, ops=reads))
+
+
+def test_tiny_limits_excuse_no_other_refusal() -> None:
+    assert names_size_limit(f"ERR {causes.TOO_MANY_ELEMENTS(limit=10).sentence}")
+    assert not names_size_limit("ERR syntax error")
+    assert not names_size_limit("TRYAGAIN the key is locked")
 
 
 def test_a_stored_schedule_is_the_case_that_was_drawn() -> None:

@@ -346,11 +346,9 @@ class GroupPlan:
 
 def with_shared_keys(case: Case) -> Case:
     """A case with the operations on shared keys, their faults, and those of the second stage."""
-    rng, profile, second = (
-        derive(case.seed, "operations"),
-        PROFILES[case.name],
-        case.restore_stage_ms,
-    )
+    rng = derive(case.seed, "operations")
+    profile = PROFILES[case.name]
+    second = case.restore_stage_ms
     ops, faults = _plan_groups(rng, case, calm=not profile.kinds)
     if profile.kinds:
         packets = tuple(op for op in ops if op.commands and op.at_ms < second and op.key != DURABLE)
@@ -370,26 +368,28 @@ def with_shared_ops(
 ) -> Case:
     """A case in which another workload uses the shared keys, each time just beside a planned operation.
 
-    write: draws a command from a key and a new value. A GET takes its place beside the restore, and
-    where a write in this `mode` could make a key of a strong group eventual.
+    write: draws a command from a key and a new value. A GET takes its place where a write in this `mode`
+    could make a key of a strong group eventual, and in a group whose values are moved beside the restore.
     """
     rng, ops = derive(case.seed, f"shared {workload}"), []
-    planned = case.ops_of(SHARED)
-    convertible = {
-        op.key for op in planned if op.condition == Act.CONVERT and op.at_ms < case.restore_stage_ms
-    }
+    planned, second = case.ops_of(SHARED), case.restore_stage_ms
+    convertible = {op.key for op in planned if op.condition == Act.CONVERT and op.at_ms < second}
+    late = [(op.key, words[0]) for op in planned if op.at_ms >= second for words in op.commands]
+    moved = {group for group, name in late if name in (b"RENAME", b"COPY")}
     for beside in planned:
-        if rng.randrange(10 if beside.condition in (Act.PACKET, Act.NATIVE) else 3):
+        rare = beside.condition in (Act.MERGE, Act.FLUSH, Act.BACKUP, Act.RESTORE)
+        if not rare and rng.randrange(10 if beside.condition in (Act.PACKET, Act.NATIVE) else 3):
             continue
         keys = keys_of(beside.key)
         key = rng.choice([w for words in beside.commands for w in words if w in keys] or keys)
         command = write(rng, key, b"%b%d;" % (workload.encode(), beside.number))
-        if beside.at_ms >= case.restore_stage_ms or not (
-            mode == "strong" or beside.key in convertible
-        ):
+        keeps_mode = mode == "strong" or beside.key in convertible
+        if not (keeps_mode if beside.at_ms < second else beside.key not in moved):
             command = b"GET", key
         op = replace(beside, condition=DELEGATED + workload, commands=(command,), mode=mode)
-        ops.append(replace(op, at_ms=op.at_ms + rng.randrange(6), via=rng.getrandbits(30)))
+        # The read before a put must come before the restore, which would refuse it.
+        delay_ms = rng.randrange(6) * (-1 if beside.condition == Act.RESTORE else 1)
+        ops.append(replace(op, at_ms=op.at_ms + delay_ms, via=rng.getrandbits(30)))
     return case.plus(ops)
 
 
