@@ -602,7 +602,7 @@ class Failed(Wire, frozen=True, tag=23):
     """The sentence for people, where `message` is a frozen one."""
 
     def __post_init__(self) -> None:
-        if not self.cause:
+        if self.message and not self.cause:
             force_setattr(self, "cause", cause_of(self.message))
 
     @classmethod

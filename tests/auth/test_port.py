@@ -82,7 +82,7 @@ class Port:
         for _, messages in self.transport.receive():
             self.heard += messages
         self.transport.sharing.take_refused()
-        self.security.on_turn(0, None, lambda kind, text: None)
+        self.security.on_turn(0, None, lambda event: None)
         return len(self.heard) + self.transport.counters.total()
 
     def settle(self, count: int) -> None:

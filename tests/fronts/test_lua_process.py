@@ -13,6 +13,7 @@ from kvnode import config
 from kvnode.core.functions import GONE, Content, Problem
 from kvnode.core.functions.evaluation import ScriptJob
 from kvnode.core.functions.packing import unpack_reply
+from kvnode.protocol import causes
 from kvnode.shell.lua import process
 from kvnode.shell.lua.process import CRASHED, NO_LUPA, OVER_TIME, LuaProcess
 
@@ -113,4 +114,4 @@ def test_without_lupa_the_error_says_what_to_install(lua, monkeypatch) -> None:
 def test_a_process_that_cannot_start_is_an_error_and_no_loop(lua, monkeypatch) -> None:
     monkeypatch.setattr(sys, "executable", "false")
     (((reply,), _),) = results(lua, job(1, INCR))
-    assert "cannot start its Lua process" in reply.text
+    assert causes.LUA_NOT_STARTED.appears_in(reply.text)

@@ -41,7 +41,7 @@ def test_refusals_reach_the_log_check_and_info(kvctl) -> None:
     checked = kvctl("check", "-o", "json")
     (note,) = (each for each in checked.json["notes"] if each["rule"] == "unsupported")
     log = kvctl.home / "clusters/local/n1/log"
-    assert eventually(lambda: log.read_text().count(f"refused for shop@{HOST}") == len(counts))
+    assert eventually(lambda: log.read_text().count(f"shop@{HOST}") == len(counts))
     for name, count in counts.items():
         row = rows[f"errorstat_UNSUPPORTED_{name.replace(' ', '_')}"]
         assert row == {"count": count, "client": f"shop@{HOST}"}
@@ -68,9 +68,7 @@ def test_only_names_of_commands_are_reported(line: bytes, name: str) -> None:
 
 def test_any_number_of_them_takes_few_lines_and_is_forgotten_in_an_hour() -> None:
     wall, lines = 10**12, []
-    commands = UnsupportedCommands(
-        lambda: wall, lambda *_: ClientLabel(), lambda _, text: lines.append(text)
-    )
+    commands = UnsupportedCommands(lambda: wall, lambda *_: ClientLabel(), lines.append)
     for number in range(1_000):
         commands.note(f"FT.{number % 100}", b"client")
     assert len(lines) == len(commands.views()) == config.UNSUPPORTED_KEPT

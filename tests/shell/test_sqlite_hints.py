@@ -270,6 +270,6 @@ def test_a_damaged_fact_of_format_4_refuses_the_start_unless_it_was_noted_again(
                 assert (engine.fact("decree"), engine.fact("steady")) == (b"promised 7", b"2")
             continue
         with pytest.raises(
-            StoreFailed, match=r"noted as 'decree' cannot be read.*start the node with an empty one"
+            StoreFailed, match=r"metadata 'decree' cannot be read.*start the node with an empty one"
         ):
             opened(tmp_path / "n1", NO_FLUSH)

@@ -20,6 +20,7 @@ from kvctl.client.items import Item, Sibling
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
 from kvctl.operate.copying import CopiedValue, CopyWriter
 from kvctl.operate.parts import PartSpool, PartWriter, read_parts
+from kvnode.protocol import causes
 from kvnode.protocol.redis.kinds import LIST, pack_collection
 from kvnode.protocol.types import Version, encode_record
 from tests.conftest import Kvctl
@@ -287,7 +288,9 @@ def test_import_cp_and_bench_work_in_a_cache(node: Node) -> None:
     node("cache", "set", "9", "64MB", "--yes")
     node("--db", "9", "import", "-", stdin=b"key,value\na,1\n")
     node("--db", "9", "cp", "a", "b")
-    assert "leave r and w out" in node.kvctl("--db", "9", "cp", "b", "c", "-w", "1").errors
+    assert causes.STRONG_WITH_QUORUM.appears_in(
+        node.kvctl("--db", "9", "cp", "b", "c", "-w", "1").errors
+    )
     assert node("--db", "9", "get", "b", "--raw") == b"1"
     with Client(node.address, 30, db=9) as kv, closing(PartSpool()) as parts:
         for element in (b"a", b"b"):

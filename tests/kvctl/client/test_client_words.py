@@ -141,7 +141,7 @@ def test_an_error_names_its_key(kv: Client) -> None:
     with pytest.raises(NotFound, match=f"^'cart:7': {causes.NOT_FOUND()}$") as gone:
         kv.get("cart:7")
     assert gone.value.key == b"cart:7"
-    assert repr(gone.value) == """NotFound("'cart:7': the key has no value")"""
+    assert repr(gone.value) == f"""NotFound("'cart:7': {causes.NOT_FOUND()}")"""
 
 
 def test_an_item_with_one_value_does_not_look_like_a_conflict(kv: Client) -> None:

@@ -191,10 +191,8 @@ class ScriptKeys:
         keys = [key for run in fan.runs for key in (run.key, *run.more)]
         for key in keys:
             if not 0 < len(key) <= config.KEY_BYTES_MAX:
-                most = config.KEY_BYTES_MAX
-                return Problem(
-                    f"ERR a key has 1 to {most} bytes here, this one has {len(key)}", aborts=True
-                )
+                failure = causes.BAD_KEY_LENGTH(limit=config.KEY_BYTES_MAX, size=len(key))
+                return Problem.of(failure, aborts=True)
         contents = {key: as_stored(self._held.get(key) or self._load(key)) for key in keys}
         try:
             replies, changes = self._paging.run(fan.runs, contents)
