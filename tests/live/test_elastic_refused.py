@@ -17,7 +17,7 @@ import pytest
 from kvctl_demo.readback import read_back
 
 from kvctl import Client, KvError, NotFound
-from kvnode.protocol.events import DISK_FULL, NODE_REMOVED
+from kvnode.protocol.events import NODE_REMOVED
 from tests.conftest import Kvctl, Ran, eventually
 from tests.harness.cases import ALL
 from tests.harness.events import says
@@ -91,7 +91,7 @@ def test_a_full_disk_stops_a_transfer_which_says_so_and_goes_on_once_there_is_ro
         until(lambda: sum(r.epoch > 1 for r in reports(kv).values()) == 4, "all know of n4")
     full = four("fault", "full-disk", "n4", "--for", "60s", "--yes")
     assert full.code == 0, full.errors
-    assert eventually(lambda: says(four("node", "logs", "n4").text, DISK_FULL), 20)
+    assert eventually(lambda: "disk is full" in four("node", "logs", "n4").text, 20)
     assert eventually(lambda: told_of(four, "moves_blocked", "n4"), 20)
     status = four("status", "-o", "table")
     assert "n4 waits: it is down" in status.text and "kvctl node start n4" in status.text

@@ -122,7 +122,7 @@ def test_an_import_says_where_to_go_on(three: Kvctl) -> None:
 
         _, err = process.communicate(timeout=SOON_S)
         assert process.returncode == 143
-        assert re.search(rb"--from (513|1025) goes on", err)
+        assert re.search(rb"to resume, run kvctl import - --from (513|1025)", err)
 
 
 def test_a_bench_that_is_stopped_names_the_keys_that_it_leaves(three: Kvctl) -> None:
