@@ -17,6 +17,7 @@ from typing import NamedTuple, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
+from kvnode.protocol import causes
 from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.redis import (
     MAYBE_DONE,
@@ -41,8 +42,8 @@ FORGET = b"FORGET"
 ENDED = b"\0"
 """Before a key, in a store: the value that has expired under that key."""
 NO_SUCH_KEY = ErrorReply("ERR no such key")
-ANSWERS = ("no such key", "mode", "not an integer")
-"""An error with these words says something of a value, and is checked as an answer."""
+ANSWERS = ("no such key", "not an integer")
+"""An error of Redis with these words says something of a value, and is checked as an answer."""
 
 
 class Value(NamedTuple):
@@ -124,7 +125,10 @@ def is_answer(reply: Reply) -> bool:
     """
     if not isinstance(reply, ErrorReply):
         return True
-    if reply.text.startswith("ERR") and any(words in reply.text for words in ANSWERS):
+    of_mode = any(
+        cause.appears_in(reply.text) for cause in (causes.EVENTUAL_KEY, causes.STRONG_KEY)
+    )
+    if reply.text.startswith("ERR") and (of_mode or any(words in reply.text for words in ANSWERS)):
         return True
     return not reply.text.startswith((*MAYBE_DONE, *NOT_DONE, "EXECABORT"))
 
