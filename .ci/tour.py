@@ -130,7 +130,7 @@ def main() -> None:
         finally:
             kvctl("down")
     with terminal("demo quorum --dashboard"):
-        see("story .*demo", "q")
+        see(r":\d\d demo .*demo", "q")
         see(r"(\d+) of \1 claims held")
 
 
