@@ -8,6 +8,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
+from kvnode.protocol import causes
 from kvnode.sim.cases.case import PlannedFault
 from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.redis import NEVER, NO_REPLY, SECOND, ErrorReply, Told
@@ -57,7 +58,6 @@ LIES = {
     "expiry outlives a SET": ("SET a > OK, EXPIRE 1 > 1 & SET b > OK, GET > {}", "b", "nil"),
     "a false error": ("SET a > OK, GET > -ERR {}", "no member", "no such key"),
     "a false error of a script": ("GET > -ERR {} script: x", "no member", "no such key"),
-    "a false mode": ("SET a > OK, GET > -ERR {}", "no member", "written in another mode"),
 }
 
 
@@ -133,3 +133,14 @@ def test_the_judge_agrees_with_trying_every_order() -> None:
         assert (unserializable(ops) is None) == right, f"seed {seed}"
         found[right] += 1
     assert min(found[True], found[False]) > found.total() // 5
+
+
+def test_a_refusal_for_the_mode_of_a_key_is_a_lie_if_the_key_is_strong() -> None:
+    def is_linearizable(failure):
+        ops, get = history("SET a > OK"), (b"GET", b"k")
+        reply = told_of(get, ErrorReply(f"ERR {failure}"))
+        ops[b"k"].append(single("c", get, reply, START + SECOND, START + SECOND + 50))
+        return judge_commands(ops).linearizable
+
+    assert is_linearizable(causes.NOT_A_MEMBER(node="n1")) is True
+    assert is_linearizable(causes.EVENTUAL_KEY()) is False
