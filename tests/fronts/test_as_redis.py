@@ -19,6 +19,7 @@ from kvnode.fronts.redis.functions import collection
 from kvnode.fronts.redis.resp import Verbatim, pack
 from kvnode.fronts.redis.scripts.calls import JobKeys, ScriptKeys
 from kvnode.fronts.redis.scripts.requests import sha_of
+from kvnode.protocol import causes
 from kvnode.protocol.redis.kinds import HASH, LIST, SET, ZSET, pack_collection
 from kvnode.protocol.requests import Put
 from kvnode.protocol.transactions import KeyStep
@@ -122,7 +123,9 @@ def test_a_name_in_keys_that_is_no_key_is_refused_only_if_it_is_touched(unusable
     count, keys, argument, error = ask(
         f"SELECT {db}", ("EVAL", script, 3, unusable, "k", unusable, "x")
     )
-    assert (count, keys, argument) == (1, 3, b"x") and error.startswith(b"ERR a key has 1 to 1024")
+    assert (count, keys, argument) == (1, 3, b"x")
+    assert error.startswith(b"ERR ") and b"1024" in error
+    assert causes.BAD_KEY_LENGTH.appears_in(error)
     assert ask(("EVAL", "return #KEYS", 1, unusable)) == 1
 
 
