@@ -108,6 +108,8 @@ def create(
     from kvctl.backup.take import take_backup
     from kvctl.cli.keys.backupcreate import backup_options, earlier_of
 
+    if ctl.shared.db is not None:
+        ctl.note("--db is ignored: a backup contains all databases")
     if every is not None:
         if since is not None or allow_incomplete:
             raise Usage("--every cannot be used with --since or --allow-incomplete")
@@ -252,6 +254,8 @@ def restore(
     newest_of = Path(path) if at is None and os.path.isdir(path) else None
     path = _chosen_file(ctl, path, at)
     if not merge:
+        if ctl.shared.db is not None:
+            ctl.note("--db is ignored without --merge: all databases are restored")
         _restore_all(ctl, path, rate, newest_of, yes=yes, dry_run=dry_run)
         return
     options = MergeOptions(

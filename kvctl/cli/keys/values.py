@@ -245,6 +245,8 @@ def delete(
         if context or if_match or via or explain:
             raise Usage("--context, --if-match, --via and --explain need a single key")
         if prefix is not None:
+            if mode is not None:
+                ctl.note("--mode is ignored with --prefix: keys of every mode are deleted")
             return delete_prefix(ctl, prefix, w, as_, yes=yes, dry_run=dry_run)
         refuse_nodes(keys or (), yes=yes)
         return delete_all(ctl, [key_bytes(key) for key in keys or ()], w, mode, as_, blind=True)

@@ -364,3 +364,17 @@ def test_older_nodes_get_a_put_for_each_sibling(node: Node, monkeypatch) -> None
         monkeypatch.setattr(type(kv.admin), "welcome", lambda _: older)
         assert CopyWriter().write(kv, {b"older": copy}) == {}
         assert [each.value for each in kv.get("older").siblings] == [b"a", b"b"]
+
+
+def test_a_flag_without_effect_is_named_on_stderr(kvctl: Kvctl, tmp_path: Path) -> None:
+    kvctl.up(1)
+    file = str(tmp_path / "all.kvbackup")
+    for words, flag in (
+        (("backup", "create", file, "--yes"), ("--db", "0")),
+        (("backup", "restore", file, "--dry-run"), ("--db", "0")),
+        (("delete", "--prefix", "a"), ("--mode", "strong")),
+    ):
+        plain, flagged = kvctl(*words), kvctl(*words, *flag)
+        assert (plain.code, flagged.code) == (0, 0), plain.errors + flagged.errors
+        assert "is ignored" not in plain.errors
+        assert f"{flag[0]} is ignored" in flagged.errors
