@@ -48,7 +48,7 @@ class Destroys(Effect, frozen=True, kw_only=True):
     """The command stops, disconnects or deletes something. The console asks first."""
 
     question: str | Callable[[Parameters], str]
-    """What will happen. `{0}` is the first argument."""
+    """What will happen. `{0}` is the first argument. If it is empty, the console does not ask."""
     loses_data: When = False
     """The user must type a word to confirm, even if every quorum survives."""
 

@@ -106,3 +106,12 @@ async def test_what_cannot_run_in_a_console_is_refused_with_the_reason():
             await settled(pilot)
             assert reason in app.last_line[0][0]
     assert runner.lines == []
+
+
+def test_a_conversion_asks_only_if_it_may_drop_values():
+    assert not parse_line(["convert", "--prefix", "a"]).question
+    one = parse_line(["convert", "cart", "--keep", "eventual"])
+    assert "cart" in one.question and "latest eventual" in one.question and not one.loses_data
+    every = parse_line(["convert", "--prefix", "", "--keep", "strong"])
+    assert "EVERY key" in every.question and every.loses_data
+    assert every.confirmation_word == "convert"

@@ -14,13 +14,27 @@ from kvctl.cli.line.words import Usage
 from kvctl.client.admin.conversion import KEEPS, Converted, ConvertedCollection
 from kvctl.client.blocking import is_converted, scan_keys
 from kvctl.client.errors import Conflict, KvError
-from kvctl.effects import Changes
+from kvctl.effects import Destroys, Parameters
 from kvctl.output import Object, Table, View, key_fields, show, text_or_base64
 
 
 def register(app: typer.Typer) -> None:
     """Add the command."""
-    command(app, Changes())(convert)
+    effect = Destroys(
+        question=_question, loses_data=lambda given: given["keep"] and given["prefix"] is not None
+    )
+    command(app, effect)(convert)
+
+
+def _question(given: Parameters) -> str:
+    """What the console asks. Without `--keep` no value is dropped, so it asks nothing."""
+    if given["keep"] not in KEEPS:
+        return ""
+    keys = ", ".join(given["keys"] or ())
+    if given["prefix"] is not None:
+        keys = f"EVERY key that begins with '{given['prefix']}'"
+    kept = "strong" if given["keep"] == "strong" else "latest eventual"
+    return f"Convert {keys}. Where values differ, keep the {kept} one and DROP THE OTHERS."
 
 
 def convert(
