@@ -7,6 +7,7 @@ nothing was stored anywhere. Never: lets an exception of a library through.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, ClassVar, Self
 
 from kvnode.protocol import causes
@@ -167,3 +168,10 @@ class NoSuchObject(KvError):
     """There is no cluster, node or fault of this name."""
 
     exit = 5
+
+
+def include_doubt(reported: KvError, errors: Iterable[KvError]) -> None:
+    """Make the error that stands for several say "maybe" if any of them does."""
+    for error in errors:
+        if reported.applied == "no" and error.applied == "maybe":
+            reported.applied, reported.acked = "maybe", error.acked

@@ -13,7 +13,7 @@ from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.cli.line.words import Usage
 from kvctl.client.admin.conversion import KEEPS, Converted, ConvertedCollection
 from kvctl.client.blocking import is_converted, scan_keys
-from kvctl.client.errors import Conflict, KvError
+from kvctl.client.errors import Conflict, KvError, include_doubt
 from kvctl.effects import Destroys, Parameters
 from kvctl.output import Object, Table, View, key_fields, show, text_or_base64
 
@@ -87,6 +87,7 @@ def convert(
     if errors:
         if len(wanted) > 1:
             errors[0].message = f"{show(errors[0].key or b'')}: {errors[0].message}"
+        include_doubt(errors[0], errors)
         raise errors[0]
 
 

@@ -37,7 +37,7 @@ from kvctl.cli.line.command import Ctl, DryRun, Yes, command, key_bytes
 from kvctl.cli.line.consent import would
 from kvctl.cli.line.words import Usage, count, key_mode, some_seconds
 from kvctl.client.blocking import fetch_in_detail, get_many_in_detail, scan_keys
-from kvctl.client.errors import Conflict, Invalid, KvError
+from kvctl.client.errors import Conflict, Invalid, KvError, include_doubt
 from kvctl.client.items import Item, NotFound
 from kvctl.effects import Changes, Destroys, Parameters, Reads
 from kvctl.output import suggest
@@ -333,7 +333,9 @@ def delete_all(
     ctl.show(View("delete.many", figures, table, brief=None if errors else brief))
     if errors:
         key, error = errors[0]
-        error.message = f"{len(errors)} keys were not deleted; '{show(key)}': {error.message}"
+        include_doubt(error, (other for _, other in errors))
+        outcome = "may not have been" if error.applied == "maybe" else "were not"
+        error.message = f"{len(errors)} keys {outcome} deleted; '{show(key)}': {error.message}"
         raise error
 
 
