@@ -27,6 +27,7 @@ from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.running import Kept, Shared
 from kvctl.cli.line.signals import ending
 from kvctl.cli.line.tree import tree_of
+from kvctl.cli.line.words import Usage
 from kvctl.client.errors import KvError, NoEndpoint, Unavailable
 from kvctl.effects import Changes
 from kvctl.local.dotlog import forget_dots
@@ -86,7 +87,7 @@ def talk(lines: Lines, prompt: ShellPrompt) -> None:
             continue  # Ctrl-C at the prompt drops what was typed
         except EOFError:
             return
-        words = lines.split(line)
+        words = lines.split(line) or []
         if words[:1] and words[0] in ENDS:
             return
         if words:
@@ -126,13 +127,13 @@ class Lines:
                 self._given.connect, self._given.use_context
             ).in_database(self._given.db or 0)
 
-    def split(self, line: str) -> list[str]:
-        """The words of a line. There are none if it is empty, a comment, or cannot be read."""
+    def split(self, line: str) -> list[str] | None:
+        """The words of a line. A comment has no words. Returns None if it cannot be read."""
         try:
             words = shlex.split(line, comments=line.lstrip().startswith("#"))
         except ValueError as error:
             print(f"kvctl: this line cannot be read: {error}", file=sys.stderr)
-            return []
+            return None
         words = words[1:] if words[:1] == ["kvctl"] else words
         return [words[0].lower(), *words[1:]] if words else []
 
@@ -151,10 +152,16 @@ class Lines:
         return Done(code, time.monotonic() - begun, shared.coordinator)
 
     def run_all(self, source: Iterable[str]) -> int:
-        """Run every line. Returns the exit code of the last one that failed, or 0."""
+        """Run every line. Returns the exit code of the last command that failed.
+
+        If none did, it is that of `Usage` if a line cannot be read, and otherwise 0.
+        """
         code = 0
         for line in _script_lines(source):
             words = self.split(line)
+            if words is None:
+                code = code or Usage.exit
+                continue
             if words[:1] and words[0] in ENDS:
                 break
             code = (self.run(words).code if words else 0) or code

@@ -206,3 +206,9 @@ def test_a_bare_cr_ends_a_line_of_a_script_unless_it_is_quoted(three: Kvctl) -> 
     assert ran.code == 0, ran.errors
     values = [three("get", f"cr:{number}").out.rstrip(b"\n") for number in (1, 2, 3)]
     assert values == [b"a\rb", b"c#d", b"e\rf"]
+
+
+def test_a_script_with_an_unreadable_line_goes_on_and_fails(kvctl: Kvctl) -> None:
+    ran = kvctl("shell", stdin=b'put a "open\nhelp get\n')
+    assert ran.code == 2
+    assert "No closing quotation" in ran.errors and "KEY" in ran.text
