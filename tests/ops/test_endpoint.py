@@ -212,6 +212,16 @@ def test_a_full_disk_shows_in_the_metrics_and_fails_no_probe(tmp_path: Path) -> 
         assert get(port, "/healthz")[0] == 200
 
 
+def test_a_node_with_a_wrong_clock_is_not_writable(kvctl: Kvctl) -> None:
+    watched = Watched(kvctl)
+    watched.reaches(3, "writable", 1)
+    watched.run("fault skew n3 5m --yes")
+    watched.reaches(3, "writable", 0)
+    watched.reaches(1, "writable", 1)
+    watched.run("fault heal --all")
+    watched.reaches(3, "writable", 1)
+
+
 def test_status_calls_no_node_killed_that_left_or_stopped_cleanly(watched: Watched) -> None:
     """One that left is not to be started again, so nothing is said of it."""
     pid = json.loads((watched.kvctl.home / "clusters/local/n2/pid.json").read_text())["pid"]
