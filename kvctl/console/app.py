@@ -305,7 +305,9 @@ class Console(App[None]):
         self.post_message(NewView(view))
 
     def key_for(self, key_id: str) -> str:
-        """The key that the user presses for an action, for a message."""
+        """The key that the user presses for an action, for a message. Empty if there is none."""
+        if key_id == "traffic" and self.traffic is None:
+            return ""
         return self._keys[key_id]
 
     def key_ids(self) -> set[str]:

@@ -1,7 +1,8 @@
 """The console of `kvctl learn`: the whole console on the cluster of a lab, with a lesson pane.
 
-Promises: every screen and key of the console works, and what is done with them counts for the lab.
-`q` and Ctrl-C end it from anywhere. Never: shows or changes another cluster.
+Promises: every screen and key of the console works, except for test traffic, and what is done with
+them counts for the lab. `q` and Ctrl-C end it from anywhere. Never: shows or changes another
+cluster.
 
     Lesson (a thread) ─ LessonState ─► ConsoleLearner ─► the LessonPane of the page on top
            ▲──────────── a reply ───────────┘◄─ keys

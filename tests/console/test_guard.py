@@ -11,6 +11,7 @@ from kvctl.cli.line.command import command
 from kvctl.cli.line.parser import parse_line
 from kvctl.client.errors import KvError
 from kvctl.console.actions import Action, Preview, Runner
+from kvctl.console.traffic import Traffic
 from kvctl.console.widgets.dialogs import Confirm
 from kvctl.target import Target
 from tests.harness.kvctl.commandlines import every_line
@@ -115,3 +116,14 @@ def test_a_conversion_asks_only_if_it_may_drop_values():
     every = parse_line(["convert", "--prefix", "", "--keep", "strong"])
     assert "EVERY key" in every.question and every.loses_data
     assert every.confirmation_word == "convert"
+
+
+@awaited
+async def test_the_overview_offers_traffic_only_where_it_can_run():
+    async with opened(CALM) as (app, pilot):
+        assert "K kills a node" in screen_text(app)
+        assert "toggles traffic" not in screen_text(app)
+        app.traffic = Traffic()
+        app.screen.renew()
+        await settled(pilot)
+        assert "L toggles traffic" in screen_text(app)
