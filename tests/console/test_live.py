@@ -60,7 +60,7 @@ def test_a_story_is_told_while_the_console_shows_it(kvctl: Kvctl, tmp_path: Path
     command = [sys.executable, "-m", "kvctl", "demo", "quorum", "--dashboard"]
     terminal = Tmux(tmp_path / "tmux", command, kvctl.env, (120, 36))
     try:
-        terminal.wait("story .*demo", 40)
+        terminal.wait(r"\d\d:\d\d demo .*demo", 40)
         terminal.wait("VIEW ONLY")
         terminal.press("q")
         terminal.wait(r"(\d+) of \1 claims held[^$]*ended with 0", 60)

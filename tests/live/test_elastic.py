@@ -155,7 +155,7 @@ def test_a_node_that_was_killed_is_replaced_by_a_new_one(cluster: Processes) -> 
     ("name", "flags", "says"),
     [
         ("n2", (), "n2 is a member already"),
-        ("n9", ("--cluster", "other"), "of cluster 'local', not 'other'"),
+        ("n9", ("--cluster", "other"), "belong to cluster 'local', not 'other'"),
         ("n9", ("--join", "{unused}"), "no node of a cluster answers there"),
     ],
 )
