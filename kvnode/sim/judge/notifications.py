@@ -21,7 +21,6 @@ class SentMessage(Struct, kw_only=True):
     connection: int
     number: int
     """It grows with each message."""
-    invoked: int
     transactional: bool = False
     fate: Fate = Fate.UNKNOWN
 
@@ -30,7 +29,8 @@ class SubscriberHistory(Struct, kw_only=True):
     """One connection of a subscriber."""
 
     node: str
-    confirmed: int | None = None
+    first_owed: int | None = None
+    """The number of the first message that was sent after the subscription was confirmed."""
     closed: int | None = None
     excused: bool = False
     """Whether a fault can explain that it was closed."""
@@ -65,10 +65,10 @@ def judge_subscriber(
         if message.number <= latest.get(message.connection, -1):
             yield Violation("once_and_in_order", node, f"{payload!r} in {subscriber.received}")
         latest[message.connection] = message.number
-    if subscriber.confirmed is None:
+    if subscriber.first_owed is None:
         return
     for payload, message in sent.items():
-        owed = message.fate is Fate.OK and message.invoked > subscriber.confirmed
+        owed = message.fate is Fate.OK and message.number >= subscriber.first_owed
         passed_over = message.number < latest.get(message.connection, -1)
         if (
             owed

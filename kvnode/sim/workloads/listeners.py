@@ -96,7 +96,7 @@ class Listeners(Workload):
 
         def on_reply(reply: object) -> None:
             if fate_of(reply) is Fate.OK:
-                history.confirmed = timeline.now
+                history.first_owed = len(self._sent)
                 if not self._ended:
                     self._publish()
             elif wire.open:
@@ -142,10 +142,7 @@ class Listeners(Workload):
             ]
             *before, last = rng.choices(ways, (24, 1, 1, 1))[0]
             self._sent[payload] = message = SentMessage(
-                connection=connection,
-                number=len(self._sent),
-                invoked=self.world.timeline.now,
-                transactional=last != plain,
+                connection=connection, number=len(self._sent), transactional=last != plain
             )
             if before:
                 wire.send(before, lambda _: None)
