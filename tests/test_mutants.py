@@ -22,14 +22,16 @@ from tests.mutants.listing import (
     Ended,
     Fate,
     Mutant,
+    Result,
     Wrong,
     catcher_problem,
+    catchers_of,
     chosen,
     fate_of,
     load,
     planted,
 )
-from tests.mutants.runner import ROOT, Bench, longest
+from tests.mutants.runner import ROOT, Bench
 
 MUTANTS = load()
 TESTS = {str(path.relative_to(ROOT)): path.read_text() for path in (ROOT / "tests").rglob("*.py")}
@@ -151,12 +153,13 @@ def test_a_hang_is_a_catch_only_of_what_makes_things_hang() -> None:
         assert fate_of(patient, "t", ended)[0] == "caught"
 
 
-def test_of_runs_of_seeds_the_longest_is_enough_for_all() -> None:
-    """Unmutated, seeds 1..40 pass if 1..80 do; those of another kind are run apart."""
-    assert longest(["short 1..40", "short 1..80", "strong 1..9", "t"]) == [
-        "short 1..80",
-        "strong 1..9",
-    ]
+@pytest.mark.parametrize("by", ["short 7", "tests/t.py::t", "tests/t.py::t[a - b]"])
+def test_the_unmutated_tree_must_pass_just_what_has_caught_a_bug(by: str) -> None:
+    """The one seed of a range, or the one case of a file."""
+    fate, found, _ = fate_of(QUICK, "all of them", Ended(1, f"FAILED {by} - assert [1] - [2]"))
+    caught = Result(name="a", breaks="b", file="f", fate=fate, by=found)
+    late = Result(name="a", breaks="b", file="f", fate="timeout", by="short 1..9")
+    assert catchers_of([caught, late, caught]) == [by]
 
 
 # ---- the runner, for real ----------------------------------------------------------------------
@@ -192,10 +195,8 @@ def test_nothing_is_proven_where_the_unmutated_tree_fails(tmp_path: Path) -> Non
     """A catcher that fails anyway catches everything."""
     bench = Bench(tmp_path)
     (bench.base / "tests" / "test_wrong.py").write_text("def test_wrong():\n    assert False\n")
-    assert bench.baseline([QUICK], 1) == []
-    (wrong,) = bench.baseline(
-        [msgspec.structs.replace(QUICK, caught_by=("tests/test_wrong.py",))], 1
-    )
+    assert bench.baseline([*QUICK.caught_by, "short 1"], 1) == []
+    (wrong,) = bench.baseline(["tests/test_wrong.py"], 1)
     assert "test_wrong" in wrong
 
 

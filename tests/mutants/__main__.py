@@ -21,7 +21,7 @@ from rich.console import Console
 from rich.markup import escape
 from rich.table import Table
 
-from tests.mutants.listing import Mutant, Result, Wrong, chosen, load
+from tests.mutants.listing import Mutant, Result, Wrong, catchers_of, chosen, load
 from tests.mutants.runner import Bench
 
 SURVEY = (
@@ -92,8 +92,16 @@ def _run(
             msgspec.structs.replace(mutant, caught_by=SURVEY, deadline_s=SURVEY_S)
             for mutant in mutants
         ]
+    if not asked.only:
+        bench.compile()
+
+    def tell(result: Result) -> None:
+        line = f"{result.fate:>8} {result.name} ({result.seconds} s) {result.by}"
+        err.print(line, markup=False, highlight=False, soft_wrap=True)
+
+    results = bench.try_all(mutants, jobs, tell)
     began = time.monotonic()
-    for wrong in (failures := bench.baseline(mutants, jobs)):
+    for wrong in (failures := bench.baseline(catchers_of(results), jobs)):
         err.print(
             f"unmutated, this fails, so nothing is proven: {wrong}",
             style="red",
@@ -103,12 +111,7 @@ def _run(
     if failures:
         return None
     err.print(f"unmutated, all catchers pass: {time.monotonic() - began:.0f} s", style="dim")
-
-    def tell(result: Result) -> None:
-        line = f"{result.fate:>8} {result.name} ({result.seconds} s) {result.by}"
-        err.print(line, markup=False, highlight=False, soft_wrap=True)
-
-    return bench.try_all(mutants, jobs, tell)
+    return results
 
 
 def _show(results: list[Result], output: str, out: Console, err: Console, seconds: float) -> None:

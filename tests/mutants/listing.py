@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import ast
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path
 from types import CodeType
@@ -17,6 +17,10 @@ from typing import Literal, TypeAlias
 import msgspec
 from msgspec import Struct
 
+from kvnode.sim.presets import ANY_CLIENTS, MIXED, SOLO
+from kvnode.sim.workloads.registry import CHANCES
+
+CLIENTS = (*SOLO, *CHANCES, MIXED, ANY_CLIENTS)
 BUGS = Path(__file__).parent / "bugs"
 SEED_RUNS = (
     "short",
@@ -156,11 +160,9 @@ def catcher_problem(catcher: str, sources: Mapping[str, str]) -> str:
     paths.
     """
     if is_seeds(catcher):
-        good = re.fullmatch(
-            r"[a-z-]+( (calm|rough|hostile|eventual|quorum|strong|redis|transactions|dynamodb|mixed"
-            r"|any|[0-9]+min))* [0-9]+\.\.[0-9]+",
-            catcher,
-        )
+        sizes = "[0-9]+min|(nodes|seconds|rate)=[0-9]+"
+        words = "|".join(("calm|rough|hostile|eventual|quorum|strong", sizes, *CLIENTS))
+        good = re.fullmatch(rf"[a-z-]+([ ,]({words}))* [0-9]+\.\.[0-9]+", catcher)
         return "" if good else f"{catcher}: a run of seeds ends in its range, as in `short 1..40`"
     path, _, name = catcher.partition("::")
     if path not in sources:
@@ -171,16 +173,18 @@ def catcher_problem(catcher: str, sources: Mapping[str, str]) -> str:
     return ""
 
 
-def catchers_of(mutants: Sequence[Mutant]) -> Iterator[str]:
-    """Each catcher once, in the order in which it is first named."""
-    yield from dict.fromkeys(catcher for mutant in mutants for catcher in mutant.caught_by)
+def catchers_of(results: Sequence[Result]) -> list[str]:
+    """Each test and each seed that has caught a bug, once."""
+    return list(dict.fromkeys(result.by for result in results if result.fate == "caught"))
 
 
 ACCIDENT = re.compile(
     r"\b(NameError|AttributeError|TypeError|ImportError|ModuleNotFoundError|SyntaxError|UnboundLocalError)\b:"
 )
 TIMED_OUT = re.compile(r"Timeout \(?>\d")
-TOLD = re.compile(r"^(?:FAILED|ERROR) (?P<by>.*?)(?: - (?P<how>.*))?$", re.MULTILINE)
+TOLD = re.compile(
+    r"^(?:FAILED|ERROR) (?P<by>[^[\n]*?(?:\[.*?\])?)(?: - (?P<how>.*))?$", re.MULTILINE
+)
 FAILED_EXIT = 1
 """Of pytest and of `seeds.py` alike: it ran, and something is wrong. Any other says that it did not
 run."""

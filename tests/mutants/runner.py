@@ -1,8 +1,7 @@
 """Plants bugs in copies of the source and runs their catchers, each in a process of its own.
 
 Promises: works in a temporary copy, and ends whatever it started, by its own process group; the
-unmutated copy must pass every catcher before any failure of one means something. Never: changes the
-tree.
+failure of a test or seed means something only if the unmutated copy passes it. Never: changes the tree.
 """
 
 from __future__ import annotations
@@ -28,7 +27,6 @@ from tests.mutants.listing import (
     Mutant,
     Result,
     Wrong,
-    catchers_of,
     fate_of,
     is_seeds,
     planted,
@@ -37,6 +35,8 @@ from tests.mutants.listing import (
 ROOT = Path(__file__).parents[2]
 LEFT_OUT = shutil.ignore_patterns("__pycache__", ".*", "*.egg-info", "build")
 BASELINE_S = 1_800
+BASELINE_TESTS = 40
+"""So many tests share a process."""
 TELLS = ("-x", "-q", "-rfE", "--tb=no", "-p", "no:cacheprovider", "-p", "no:textual-snapshot")
 
 Tell = Callable[[Result], None]
@@ -72,12 +72,27 @@ class Bench:
 
     # ---- the unmutated tree ----------------------------------------------------------------
 
-    def baseline(self, mutants: Sequence[Mutant], jobs: int) -> list[str]:
+    def compile(self) -> None:
+        """Write the bytecode of the source and the tests, which each copy then shares."""
+        for words in (
+            ("compileall", "-q", "kvctl", "kvnode", "bench", "tools"),
+            ("pytest", "--co"),
+        ):
+            subprocess.run(
+                [sys.executable, "-m", *words],
+                cwd=self.base,
+                env=_environment(self.base),
+                capture_output=True,
+                check=False,
+            )
+
+    def baseline(self, catchers: Sequence[str], jobs: int) -> list[str]:
         """What fails though nothing is planted."""
-        catchers = list(catchers_of(mutants))
-        tests = [catcher for catcher in catchers if not is_seeds(catcher)]
-        groups = [(*tests[place::jobs],) for place in range(jobs) if tests[place::jobs]]
-        groups += [(catcher,) for catcher in longest(catchers)]
+        tests = sorted(catcher for catcher in catchers if not is_seeds(catcher))
+        groups = [
+            (*tests[at : at + BASELINE_TESTS],) for at in range(0, len(tests), BASELINE_TESTS)
+        ]
+        groups += [(catcher,) for catcher in filter(is_seeds, catchers)]
         with self._workers(jobs) as pool:
             return [wrong for wrong in pool.map(self._sound, groups) if wrong]
 
@@ -198,17 +213,6 @@ def _plant(mutant: Mutant, copy: Path) -> None:
     # Compiled code is told from its source by size and second: of a bug of the same length it might
     # be the old.
     Path(importlib.util.cache_from_source(str(path))).unlink(missing_ok=True)
-
-
-def longest(catchers: Sequence[str]) -> list[str]:
-    """Of each kind of seeds the longest run: it passes if all of them do."""
-    longest: dict[str, int] = {}
-    for catcher in filter(is_seeds, catchers):
-        kind, _, span = catcher.rpartition(" ")
-        first, last = (int(end) for end in span.split(".."))
-        start = f"{kind} {first}.."
-        longest[start] = max(longest.get(start, 0), last)
-    return [f"{start}{last}" for start, last in longest.items()]
 
 
 @contextlib.contextmanager

@@ -3,6 +3,9 @@
 python -m tests.mutants.seeds short 1..40
 python -m tests.mutants.seeds simulate hostile quorum 2min 1..5
 python -m tests.mutants.seeds simulate rough transactions 1..50
+python -m tests.mutants.seeds simulate hostile cache,arrivals nodes=3 seconds=2 rate=4 1..50
+
+A rare bug is found sooner in small runs with only the clients that it concerns.
 """
 
 from __future__ import annotations
@@ -14,9 +17,10 @@ from bench.seeds import CONTENDED
 from kvctl.scenarios import simulating
 from kvnode.sim.cases.profiles import PROFILES
 from kvnode.sim.judge.check import Violation
-from kvnode.sim.presets import SOLO, draw
+from kvnode.sim.presets import draw
 from tests.harness.sim import short_registers as registers
 from tests.harness.sim import short_seeds as workload
+from tests.mutants.listing import CLIENTS
 
 SHORT = {"short": None, "short-loud": workload.LOUD}
 STRONG = {
@@ -38,10 +42,12 @@ def runner(words: list[str]) -> Callable[[int], list[Violation]]:
     assert kind == "simulate", words
     profile = next((word for word in how if word in PROFILES), "hostile")
     mode = next((word for word in how if word in ("quorum", "strong")), "eventual")
-    clients = next((word for word in how if word in (*SOLO, "mixed", "any")), "native")
+    clients = next((word for word in how if word.partition(",")[0] in CLIENTS), "native")
     dense = {} if clients in ("native", "redis") else {"seconds": 4, "rate": 32}
     if mode == "strong":
         dense = {"seconds": CONTENDED.seconds, "rate": CONTENDED.rate}
+    for name, _, number in (word.partition("=") for word in how if "=" in word):
+        dense[name] = int(number)
     minutes = next((int(word.removesuffix("min")) for word in how if word.endswith("min")), 1)
 
     def simulate(seed: int) -> list[Violation]:
@@ -58,14 +64,14 @@ def runner(words: list[str]) -> Callable[[int], list[Violation]]:
 def main(words: list[str]) -> int:
     """The exit code."""
     *kind, span = words
-    first, last = (int(end) for end in span.split(".."))
+    first, _, last = span.partition("..")
     run = runner(kind)
-    for seed in range(first, last + 1):
+    for seed in range(int(first), int(last or first) + 1):
         name = f"{' '.join(kind)} {seed}"
         try:
             violations = run(seed)
-        except AssertionError as error:  # the store's own, or the simulator's: it never came true
-            print(f"FAILED {name} - AssertionError: {error}".replace("\n", " "))
+        except Exception as error:  # noqa: BLE001 - `fate_of` decides whether this is a catch
+            print(f"FAILED {name} - {type(error).__name__}: {error}".replace("\n", " "))
             return 1
         if violations:
             print(
