@@ -37,7 +37,7 @@ LEFT_OUT = shutil.ignore_patterns("__pycache__", ".*", "*.egg-info", "build")
 BASELINE_S = 1_800
 BASELINE_TESTS = 40
 """So many tests share a process."""
-TELLS = ("-x", "-q", "-rfE", "--tb=no", "-p", "no:cacheprovider", "-p", "no:textual-snapshot")
+TELLS = ("-x", "-q", "-rfE", "--tb=no", "-p", "no:cacheprovider")
 
 Tell = Callable[[Result], None]
 
@@ -76,7 +76,7 @@ class Bench:
         """Write the bytecode of the source and the tests, which each copy then shares."""
         for words in (
             ("compileall", "-q", "kvctl", "kvnode", "bench", "tools"),
-            ("pytest", "--co"),
+            ("tests.mutants.quick", "--co"),
         ):
             subprocess.run(
                 [sys.executable, "-m", *words],
@@ -167,7 +167,7 @@ class Bench:
             command = [sys.executable, "-m", "tests.mutants.seeds", *catchers[0].split()]
         else:
             limits = ("--timeout", str(max(1, int(seconds))), "--basetemp", str(scratch / "t"))
-            command = [sys.executable, "-m", "pytest", *TELLS, *limits, *catchers]
+            command = [sys.executable, "-m", "tests.mutants.quick", *TELLS, *limits, *catchers]
         if self._stopped:
             return Ended(None, "")
         running = subprocess.Popen(
