@@ -67,6 +67,17 @@ def test_repeated_forwarded_and_batched_writes_count_once(nodes):
     assert flows(world) == {b"q": (20 * nodes, 10 * nodes), b"active": (5 * nodes, 0)}
 
 
+def test_a_script_whose_write_shares_a_round_counts_once():
+    """The writes beside it change nothing, so its value is still the one that it has read."""
+    world = started()
+    sent = [Client(world, "n1").send(script("rpush q a b"))]
+    for _ in range(40):
+        sent.append(Client(world, "n1").send("LREM q 0 absent"))
+        world.run(0.5)
+    world.run_until(lambda: all(sent))
+    assert flows(world) == {b"q": (2, 0)}
+
+
 def test_a_script_that_fails_as_a_whole_adds_nothing_to_its_batch():
     world = started()
     lines = [script("rpush q a"), script("rpush q b", "pfadd h x")] * 3
