@@ -44,6 +44,15 @@ def test_one_digest_read_answers_all_keys_but_the_one_that_differs(mode):
     assert shown == {key: [key] for key in question.keys[:-1]}
 
 
+def test_the_answer_of_another_peer_does_not_use_up_a_combined_write():
+    hand, keys = node_and_keys()
+    question = one(N2, hand.hear(CLIENT, *for_each(keys, put())), m.WriteBatch)
+    hand.commit()
+    answer = m.BatchAnswer(question.rid, len(question.keys), [], [])
+    assert answered(hand.hear(N3, answer)) == {}
+    assert answered(hand.hear(N2, answer)).keys() == set(question.keys)
+
+
 def test_what_is_special_about_an_own_copy_stays_with_its_key():
     hand, keys = node_and_keys()
     absent, damaged = keys[::3], keys[1::3]

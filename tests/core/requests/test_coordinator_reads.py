@@ -224,8 +224,9 @@ def test_mode_quorum_refuses_numbers_whose_reads_and_writes_need_not_overlap(own
     assert rs and ws
     assert min(rs) + min(ws) > owners
     assert 2 * min(ws) > owners
-    assert needed_w(1, QUORUM, 3)[1].cause == causes.WRITE_QUORUM_TOO_SMALL
-    assert needed_r(1, QUORUM, 3)[1].cause == causes.READ_QUORUM_TOO_SMALL
+    (_, write), (_, read) = needed_w(1, QUORUM, 3), needed_r(1, QUORUM, 3)
+    assert write and write.cause == causes.WRITE_QUORUM_TOO_SMALL
+    assert read and read.cause == causes.READ_QUORUM_TOO_SMALL
 
 
 def test_a_get_is_refused_at_once_when_no_fallback_has_anything_of_its_key() -> None:

@@ -94,6 +94,15 @@ def test_more_workers_do_more_work(nodes, kind):
     assert jobs_done(nodes, [kind] * 15) > 3 * jobs_done(nodes, [kind])
 
 
+def test_the_transactions_of_one_node_wait_for_each_other_and_do_not_contend():
+    world = started()
+    workers = Workers(world, ["n1"], ["multi"] * 15)
+    world.run(200)
+    workers.finish()
+    assert counted(world, "transactions_queued") >= 14
+    assert not world.node("n1").local.contention.keys
+
+
 @pytest.mark.parametrize("nodes", [3, *later(5)])
 def test_sixty_four_workers_of_all_kinds_get_no_error(nodes):
     assert jobs_done(nodes, [*JOBS] * 16)
@@ -164,10 +173,12 @@ def test_a_long_reply_and_a_message_come_from_the_asked_node(monkeypatch):
         Client(world, "n3").subscribe(),
         "EVAL \"redis.call('incrby', KEYS[1], 0) return %s\" 1 sent",
     )
-    assert ask(world, "n2", script % "redis.call('pub' .. 'lish', 'c', 'm')") == 1
+    for node in ("n2", "n3") * 3:
+        assert ask(world, node, script % "redis.call('pub' .. 'lish', 'c', 'm')") == 1
     assert ask(world, "n2", script % "string.rep('x', 200)") == b"x" * 200
     workers.finish()
-    assert subscriber.heard == [b"m"] and not world.node("n1").local.counters["messages_published"]
+    assert subscriber.heard == [b"m"] * 6
+    assert [node.local.counters["messages_published"] for node in world.nodes.values()] == [0, 3, 3]
 
 
 def test_nothing_is_forwarded_in_a_mixed_cluster():

@@ -39,6 +39,18 @@ def test_what_a_crash_leaves_is_a_beginning_of_what_was_sent(documents) -> None:
     assert 0 < pointed < 12
 
 
+def test_a_write_reaches_no_disk_until_a_majority_has_the_one_before_it() -> None:
+    world = world_of(3)
+
+    def copies(key: bytes) -> int:
+        return sum(b"text" in world.disk(node).kept_registers.get(key, b"") for node in world.names)
+
+    send(world.node("n1").door.connect(), "SET doc text", "SET latest text")
+    world.run_until(lambda: copies(b"latest") > 0)
+
+    assert copies(b"doc") >= 2
+
+
 def test_pipelined_reads_do_not_go_back_in_time() -> None:
     """The writer sets the document and then the pointer, so the document is never the older one."""
     world = world_of(3)

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from kvctl.scenarios.tools import SimTools
 from kvnode import config
+from kvnode.core.functions.content import GONE, NEEDS_PAGES
 from kvnode.core.tasks.scheduler import Future
 from kvnode.core.topology.negotiation import Negotiation
 from kvnode.core.transactions.copies import Copies
@@ -202,6 +203,14 @@ def test_pages_go_after_their_elements(end, monkeypatch) -> None:
     world.run(6_000)
     assert await_collection(world) == []
     assert bool(pages(world)) == end.startswith("LTRIM")
+
+
+def test_a_step_on_several_keys_does_not_move_a_head_as_a_value() -> None:
+    world = with_queue()
+    contents = {b"q": stored_contents(world)[b"q"], b"r": GONE}
+    rename = KeyStep(b"q", b"RENAME", (), (b"r",))
+    functions = world.node("n1").local.functions
+    assert functions.run([rename], contents, None) == ((NEEDS_PAGES,), {})
 
 
 @pytest.mark.parametrize(("move", "db", "key"), [("RENAME q r", 0, "r"), ("MOVE q 3", 3, "q")])

@@ -4,7 +4,7 @@ import pytest
 
 from kvnode import config
 from kvnode.protocol import causes
-from kvnode.protocol.messages import Error
+from kvnode.protocol.messages import Error, WantRegister
 from kvnode.protocol.types import LOCAL
 from kvnode.sim.world.clock import tenths
 from kvnode.sim.world.network import Weather
@@ -44,6 +44,24 @@ def test_nothing_is_forwarded_to_a_node_that_has_announced_its_stop(owner):
     world.wait(world.put("k", "v", via))
     assert budget.forwarded == 0
     assert world.node(via).local.counters["forwarded"] == 1
+
+
+def test_a_node_that_is_no_owner_forwards_once_it_is_told_that_others_wait():
+    world = started(nodes=5)
+    owner, via = world.owners("k")[0], world.stranger("k")
+    counters = world.node(via).local.counters
+
+    def forwarded_after_a_write():
+        replies = []
+        world.node(via).door.connect_memcached().send([(b"SET", b"k", b"v")], replies.append)
+        world.run_until(lambda: bool(replies))
+        assert replies == [b"OK"]
+        return counters["forwarded"]
+
+    assert forwarded_after_a_write() == 0
+    world.node(owner).send({via: [WantRegister(b"k", 1)]})
+    world.run(50)
+    assert forwarded_after_a_write() == 1
 
 
 def test_a_request_that_crosses_the_announcement_of_a_stop_goes_to_the_next_owner():

@@ -100,6 +100,7 @@ def test_a_removed_node_on_a_new_disk_that_reaches_nobody_decides_nothing_and_is
             )
     alone = world.wait(world.put("k1", "ghost", via="n2", w=1))
     assert alone.failed.error == Error.REFUSED, "nobody would ever see it"
+    assert alone.failed.cause == causes.DISK_UNCONFIRMED
     world.converge()
     assert world.voting
 
