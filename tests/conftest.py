@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 import pytest
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, Phase, settings
 
 from kvctl.local import processes
 from kvctl.local.spec import DOOR_PORTS
@@ -53,6 +53,11 @@ settings.register_profile(
 )
 settings.register_profile(
     "fuzz", settings.get_profile("patient"), derandomize=False, max_examples=20_000
+)
+settings.register_profile(
+    "unshrunk",
+    settings.get_profile("patient"),
+    phases=(Phase.explicit, Phase.generate, Phase.target),
 )
 settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "patient"))
 

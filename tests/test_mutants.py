@@ -166,7 +166,10 @@ def test_the_unmutated_tree_must_pass_just_what_has_caught_a_bug(by: str) -> Non
 
 
 def test_one_is_caught_one_survives_one_hangs_and_the_tree_stays_as_it_is(tmp_path: Path) -> None:
-    """A wrong constant, one that its test does not look at, and a test that never ends."""
+    """A wrong constant, one that its test does not look at, and a test that never ends.
+
+    They share one copy of the source, in which no bug may stay behind.
+    """
     before = (ROOT / QUICK.file).read_bytes()
     bench = Bench(tmp_path)
     slow = bench.base / "tests" / "test_slow.py"
@@ -179,7 +182,7 @@ def test_one_is_caught_one_survives_one_hangs_and_the_tree_stays_as_it_is(tmp_pa
         ),
         msgspec.structs.replace(QUICK, name="stale", old="not there"),
     ]
-    fates = [(result.name, result.fate) for result in bench.try_all(mutants, 2, lambda _: None)]
+    fates = [(result.name, result.fate) for result in bench.try_all(mutants, 1, lambda _: None)]
     assert fates == [
         ("quick", "caught"),
         ("unseen", "survived"),

@@ -7,13 +7,13 @@ failure of a test or seed means something only if the unmutated copy passes it. 
 from __future__ import annotations
 
 import contextlib
-import importlib.util
 import os
 import shutil
 import signal
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
@@ -122,16 +122,13 @@ class Bench:
             for done in as_completed(running):
                 results[running[done]] = done.result()
                 tell(results[running[done]])
+        shutil.rmtree(self._home / "copies", ignore_errors=True)
         return [results[mutant.name] for mutant in mutants]
 
     def try_one(self, mutant: Mutant, catchers: Sequence[str] = ()) -> Result:
         """Plant one bug, and have its catchers look for it, until one fails."""
         began = time.monotonic()
-        with _scratch(self._home) as scratch:
-            copy = scratch / "source"
-            shutil.copytree(
-                self.base, copy, ignore=shutil.ignore_patterns(".*"), copy_function=os.link
-            )
+        with self._copy(mutant.file) as copy, _scratch(self._home) as scratch:
             try:
                 _plant(mutant, copy)
             except (Wrong, OSError) as error:
@@ -145,6 +142,20 @@ class Bench:
                 if fate != "survived":
                     break
         return _result(mutant, fate, by, how, time.monotonic() - began)
+
+    @contextlib.contextmanager
+    def _copy(self, file: str) -> Iterator[Path]:
+        """This thread's copy of the source. Afterwards it has the sound text of this file again."""
+        copy = self._home / "copies" / str(threading.get_ident())
+        if not copy.exists():
+            hidden = shutil.ignore_patterns(".*")
+            shutil.copytree(self.base, copy, ignore=hidden, copy_function=os.link)
+        try:
+            yield copy
+        finally:
+            _end_strays(copy)
+            if (self.base / file).exists():
+                _replace_text(copy / file, (self.base / file).read_text())
 
     # ---- processes -------------------------------------------------------------------------
 
@@ -205,14 +216,18 @@ def _result(mutant: Mutant, fate: Fate, by: str, how: str, seconds: float) -> Re
 
 def _plant(mutant: Mutant, copy: Path) -> None:
     path = copy / mutant.file
-    text = planted(mutant, path.read_text())
+    _replace_text(path, planted(mutant, path.read_text()))
+
+
+def _replace_text(path: Path, text: str) -> None:
     mode = path.stat().st_mode
     path.unlink()  # it is a hard link to the sound file
     path.write_text(text)
     path.chmod(mode)
     # Compiled code is told from its source by size and second: of a bug of the same length it might
     # be the old.
-    Path(importlib.util.cache_from_source(str(path))).unlink(missing_ok=True)
+    for compiled in path.parent.glob(f"__pycache__/{path.stem}.*"):
+        compiled.unlink()
 
 
 @contextlib.contextmanager
@@ -221,14 +236,13 @@ def _scratch(home: Path) -> Iterator[Path]:
     try:
         yield scratch
     finally:
-        _end_strays(scratch)
         shutil.rmtree(scratch, ignore_errors=True)
 
 
-def _end_strays(scratch: Path) -> None:
-    """End what still runs from the copy in this folder. To leave processes behind may be the bug."""
+def _end_strays(copy: Path) -> None:
+    """End what still runs from this copy. To leave processes behind may be the bug."""
     for process in psutil.process_iter(["environ"]):
-        if (process.info["environ"] or {}).get("PYTHONPATH") == str(scratch / "source"):
+        if (process.info["environ"] or {}).get("PYTHONPATH") == str(copy):
             with contextlib.suppress(psutil.NoSuchProcess):
                 process.kill()
 
@@ -240,7 +254,7 @@ def _environment(copy: Path) -> dict[str, str]:
         for name, value in os.environ.items()
         if not name.startswith(("KVSIM_", "PYTEST_", "PYTHONDONTWRITEBYTECODE"))
     }
-    every_case = {"TEST_ALL": "1"}
+    every_case = {"TEST_ALL": "1", "HYPOTHESIS_PROFILE": "unshrunk"}
     return asked | every_case | {"PYTHONPATH": str(copy), "COLUMNS": "400", "PYTHONHASHSEED": "0"}
 
 

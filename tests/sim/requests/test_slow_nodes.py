@@ -59,7 +59,7 @@ def test_a_node_that_is_no_owner_forwards_once_it_is_told_that_others_wait():
         return counters["forwarded"]
 
     assert forwarded_after_a_write() == 0
-    world.node(owner).send({via: [WantRegister(b"k", 1)]})
+    world.node(owner).send([(via, [WantRegister(b"k", 1)])])
     world.run(50)
     assert forwarded_after_a_write() == 1
 
