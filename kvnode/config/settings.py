@@ -80,9 +80,7 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     """Each partition is compared with each other owner about this often."""
 
     repair_bytes_per_s: int = 8 * 1024 * 1024
-    """How much the exchanges that a node begins may send a second, both sides together; 0 for no
-    bound.
-    """
+    """How much the exchanges that a node begins may send a second, both sides together."""
 
     transfer_bytes_per_s: int = 32 * 1024 * 1024
     """How much a node that takes partitions over receives a second; 0 for no bound."""

@@ -6,7 +6,6 @@ clients which merge the same siblings write the same value. Never: runs anything
 
 from __future__ import annotations
 
-import warnings
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
 
@@ -31,7 +30,7 @@ class Codec(Generic[T]):
             raise Invalid(f"values of this type cannot be stored: {error}") from None
 
     def encode(self, value: T) -> bytes:
-        """The value as bytes. Raises `Invalid` if they cannot be read as the type."""
+        """The value as bytes. Raises `Invalid` if it is not of the type."""
         if self._kind is str and isinstance(value, str):
             return value.encode()
         try:
@@ -39,13 +38,6 @@ class Codec(Generic[T]):
         except (TypeError, ValueError, RecursionError) as error:
             raise Invalid(f"this value cannot be stored: {error}") from None
         self.decode(raw)  # What is written must be readable, by others, too.
-        if self._kind is str:  # any JSON is text, and programs may rely on that
-            warnings.warn(
-                f"kvctl: typed(str) stores a value of type {type(value).__name__} as JSON, "
-                "and reads it back as that text; pass a str",
-                RuntimeWarning,
-                stacklevel=3,
-            )
         return raw
 
     def decode(self, raw: bytes) -> T:

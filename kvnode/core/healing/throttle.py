@@ -13,7 +13,7 @@ class Throttle:
     """The bytes that all exchanges of this node have sent lately."""
 
     def __init__(self, per_s: int) -> None:
-        """per_s: the limit, in bytes a second; 0 for no limit."""
+        """per_s: the limit, in bytes a second."""
         self._per_s = per_s
         self._second: Millis = 0.0
         self._spent = 0
@@ -25,8 +25,6 @@ class Throttle:
 
     def allows(self, now: Millis) -> bool:
         """Whether more may be sent now."""
-        if not self._per_s:
-            return True
         seconds = int(now - self._second) // 1_000
         if seconds >= 1:
             self._spent = max(0, self._spent - seconds * self._per_s)

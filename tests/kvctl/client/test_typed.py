@@ -95,9 +95,3 @@ def test_siblings_are_joined_or_refused() -> None:
 
     with pytest.raises(Conflict, match=causes.HAS_SIBLINGS(count=2).sentence):
         Codec(set[str]).value_of(item)
-
-
-@pytest.mark.parametrize(("value", "stored"), [(b"hi", b'"aGk="'), (5, b"5"), (None, b"null")])
-def test_a_view_of_text_warns_of_other_values(value: object, stored: bytes) -> None:
-    with pytest.warns(RuntimeWarning, match=f"type {type(value).__name__} as JSON"):
-        assert Codec[object](str).encode(value) == stored

@@ -173,13 +173,6 @@ def test_repair_keeps_to_its_throttle() -> None:
     assert took_s < 120
 
 
-def test_a_throttle_of_zero_is_no_limit() -> None:
-    world = three(Settings(repair_interval_ms=2_000, repair_bytes_per_s=0))
-    fill(world, 100, nodes=("n1", "n2"))
-    world.converge(within_ms=30_000)
-    assert len(world.disk("n3").keys) == 100
-
-
 def test_a_leaf_that_went_wrong_is_counted_anew() -> None:
     """Bit rot in the tree itself: two equal replicas that seem to differ; the scrubber sees to
     it.
