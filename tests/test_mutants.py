@@ -132,6 +132,7 @@ def test_a_catcher_that_cannot_be_run_is_named(catcher: str) -> None:
         (1, "FAILED tests/t.py::t - Failed: Timeout (>9.0s) from pytest-timeout.", "timeout"),
         (None, "", "timeout"),
         (2, "ERROR tests/t.py\nInterrupted", "broken"),
+        (1, "Traceback (most recent call last):\nImportError: x", "broken"),
         (5, "no tests ran", "broken"),
         (-9, "", "broken"),
     ],

@@ -206,7 +206,7 @@ def fate_of(mutant: Mutant, catcher: str, ended: Ended) -> tuple[Fate, str, str]
         return ("caught" if mutant.liveness else "timeout"), by, how or "it did not end"
     if ended.code == 0:
         return "survived", "", ""
-    if ended.code != FAILED_EXIT:
+    if ended.code != FAILED_EXIT or not told:
         last = ended.said.strip().splitlines()[-1:] or [""]
         return "broken", catcher, f"exit {ended.code}: {last[0]}"
     if ACCIDENT.match(how):
