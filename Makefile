@@ -232,7 +232,7 @@ test-bitrot: setup
 test-seeds: setup
 	$(BIN)/python -m bench.seeds $(FOR)
 
-# 1,000 hostile seeds in which all features meet, half of them reshaping (or FOR="COUNT FIRST JOBS"): three seconds each.
+# 1,000 hostile seeds in which all features meet, half of them reshaping (or FOR="COUNT FIRST JOBS"): an hour or more.
 test-mixed: setup
 	$(BIN)/python -m bench.mixed $(FOR)
 
