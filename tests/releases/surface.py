@@ -205,8 +205,11 @@ LINES = """
     simulate --nodes 3 --minutes 1 --rate 1 --profile calm; put a; node stop n3 --yes; down
 """
 """Command lines for a new cluster of three nodes, in this order."""
-FREE = re.compile(r"node stats n1: counters\.|simulate .*: outcomes\.|--partition 0: exchange\.")
-"""Which counters there are is no promise. Whether a partition has had an exchange yet is chance."""
+FREE = re.compile(
+    r"node stats n1: counters\.|simulate .*: outcomes\.|--partition 0: exchange\.|events\[\]\.fields\."
+)
+"""Which counters there are is no promise. Whether a partition has had an exchange yet is chance, and
+so is which events have happened, each of which has its own fields."""
 
 
 def fields(run: Run) -> Iterator[str]:
