@@ -33,7 +33,9 @@ def unserializable(history: Sequence[Transaction], most: int = STEPS_MAX) -> Tra
     model = RedisModel(history)
     required = {transaction.requires for transaction in history}
     likely = [t for t in history if t in required or not model.is_unread_append(t)]
+    evident = [t for t in history if t in required or t.fate is Fate.OK or model.is_read(t)]
     for some, within, steps in (
+        (evident, FOREVER, most // 100),
         (likely, LIKELY_WITHIN, most // 20),
         (history, LIKELY_WITHIN, most // 5),
         (likely, FOREVER, most // 10),
@@ -82,6 +84,10 @@ class RedisModel(Model[Transaction, Store]):
         return frozenset(
             (key, self._visible(value.data), value.ends, value.due) for key, value in state.items()
         )
+
+    def is_read(self, transaction: Transaction) -> bool:
+        """Whether a reply may show something that it writes."""
+        return any(not self._is_unread(arg) for words in transaction.commands for arg in words[2:])
 
     def is_unread_append(self, transaction: Transaction) -> bool:
         """Whether it has an unknown outcome, and only appends what no reply shows."""

@@ -286,3 +286,20 @@ def test_the_checker_is_quick_beside_many_appends_that_nobody_has_read() -> None
     history.append(transaction(4, [b"39;17;25;11;x"], b"GET", b"k"))
 
     assert unserializable(history, most=10_000) is None
+
+
+def test_many_unknown_writes_that_no_reply_shows_cost_the_search_little() -> None:
+    """One of them fits the length that APPEND tells, and only the last read rules it out."""
+
+    def transaction(words, told, invoked, ended):
+        return Transaction(client="c", commands=(words,), told=told, invoked=invoked, ended=ended)
+
+    lost = [transaction((b"SET", b"k%d" % n, b"lost"), UNSURE, 0, 1) for n in range(20)]
+    history = [
+        *lost,
+        transaction((b"SET", b"a", b"gone"), UNSURE, 0, 1),
+        transaction((b"SET", b"a", b"kept"), UNSURE, 1, 2),
+        transaction((b"APPEND", b"a", b"!"), [5], 3, 4),
+        transaction((b"GET", b"a"), [b"kept!"], 5, 6),
+    ]
+    assert unserializable(history, 10_000) is None
