@@ -55,6 +55,10 @@ CHUNK_BYTES, CHUNK_OVERHEAD_BYTES, CHUNK_REFERENCE_BYTES = 32 * 1024, 160, 8
 """The pieces in which subscribers share unread messages; and what Python needs beside one, and for each
 subscriber of it."""
 
+UNCHUNKED_BYTES_MAX = 32 * 1024 * 1024
+"""A larger reply waits in chunks. They fit into the heap that its values have just left, while a single
+buffer would need new memory (`MAPPED_BYTES_MIN`)."""
+
 SHED_TO_SHARE = 0.9
 """Beyond `PIPELINE_BYTES_MAX`, subscribers are disconnected until this share of it is left."""
 

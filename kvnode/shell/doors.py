@@ -626,9 +626,10 @@ class Doors:
                 self._send(guest, reply[sent:], now)
 
     def _send(self, guest: Guest, output: bytes, now: Millis) -> None:
-        """Send output behind what waits. Subscribers share what does not fit into one chunk."""
+        """Send output behind what waits. That of subscribers, and a very large reply, wait in chunks."""
         speaker = guest.desk.connection
-        if speaker.listener is None or not (guest.queue or any(speaker.subscribed)):
+        is_subscriber = speaker.listener is not None and any(speaker.subscribed)
+        if not (guest.queue or is_subscriber or len(output) > config.UNCHUNKED_BYTES_MAX):
             guest.out += output
             self._flush(guest, now)
             return

@@ -1,4 +1,4 @@
-"""Output that many subscribers wait for, kept once.
+"""Output that waits in chunks. What many subscribers wait for is kept once.
 
 Promises: equal chunks share their memory, and count once. Never: keeps a chunk that nobody waits for.
 """

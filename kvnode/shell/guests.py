@@ -101,7 +101,7 @@ class Guest:
         self.out = bytearray()
         """Replies that the client has not taken yet."""
         self.queue: ChunkQueue | None = None
-        """The output of a subscriber that follows `out`. Invariant: None while `out` is empty."""
+        """The output in chunks that follows `out`. Invariant: None while `out` is empty."""
         self.backlog = bytearray()
         """What it has sent while it had too many of them, and is not parsed yet."""
         self.input_bytes = 0

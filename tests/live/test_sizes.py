@@ -158,6 +158,17 @@ def test_the_keys_of_the_largest_multi_can_be_read_at_once(client):
     assert client.mget(keys) == [b"z" * LARGE] * len(keys)
 
 
+def test_the_largest_reply_is_whole_and_in_order_and_has_few_copies():
+    numbers = range(config.TRANSACTION_BYTES // LARGE)
+    with capped(most=800 * MB) as running, connect(running) as client:
+        for number in numbers:
+            client.setrange(number, LARGE - 1, bytes([number]))
+        pipeline = client.pipeline(transaction=False)
+        first, values, last = pipeline.incr("n").mget(list(numbers)).incr("n").execute()
+        assert (first, last) == (1, 2)
+        assert [(len(value), value[-1]) for value in values] == [(LARGE, n) for n in numbers]
+
+
 @pytest.mark.slow
 def test_the_keys_and_values_of_one_transaction(client):
     keys = [f"k{number}" for number in range(config.TRANSACTION_KEYS_MAX)]

@@ -59,6 +59,8 @@ class Snapshots:
         known: the part of the first reading that is done.
         """
         self._known = known or {}
+        self._last: Reading = {}
+        """The last complete reading. The next one shares its records where they are equal."""
         self._holder = holder
         self.size = 0
         """After `OUT_OF_MEMORY`: the memory for which the request should wait."""
@@ -95,6 +97,7 @@ class Snapshots:
                 self._deadline += local.now - began
                 if self.size > (limit := local.settings.max_transaction_bytes):
                     return failure_of(over_budget(limit))
+        self._last = reading
         deadline = self._deadline if all(reading.values()) else self._absent_until
         return reading if local.now < deadline else CHANGING
 
@@ -116,7 +119,8 @@ class Snapshots:
                     refused[ask.key] = answer
                     continue
                 assert isinstance(answer, Got)
-                reading[ask.key] = answer.record
+                last = self._last.get(ask.key, b"")
+                reading[ask.key] = last if last == answer.record else answer.record
                 if answer.record and not answer.register:
                     self._eventual.add(ask.key)
             self._has_begun |= bool(reading)
@@ -146,7 +150,7 @@ class Snapshots:
                 return reading
             if any(version_of(_content(reading[k])) != seen for k, seen in ask.watched.items()):
                 return None
-            strong = [_content(reading[key]) for key in keys if key not in self._eventual]
+            strong = (_content(reading[key]) for key in keys if key not in self._eventual)
             wall = moment_of(strong, self._local.cluster_wall)
             if wall is None:
                 continue

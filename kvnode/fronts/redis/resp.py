@@ -408,7 +408,7 @@ def pack(reply: Reply, version: int = 2) -> bytes:
             return pack(number) if version == 2 else b",%b\r\n" % number
         case Pairs(items):
             head = b"*%d\r\n" % (2 * len(items)) if version == 2 else b"%%%d\r\n" % len(items)
-            return head + b"".join([pack(part, version) for pair in items for part in pair])
+            return b"".join([head, *[pack(part, version) for pair in items for part in pair]])
         case Rows(items):
             return pack(Pairs(items)) if version == 2 else pack(items, version)
         case Unordered(members):
@@ -418,4 +418,4 @@ def pack(reply: Reply, version: int = 2) -> bytes:
         case tuple():
             if type(reply) is CachedArray:
                 return reply.packed(version)
-            return b"*%d\r\n" % len(reply) + b"".join([pack(part, version) for part in reply])
+            return b"".join([b"*%d\r\n" % len(reply), *[pack(part, version) for part in reply]])
