@@ -88,6 +88,14 @@ async def test_a_confirmation_names_the_cluster_the_database_and_how_much_is_del
         assert app.asker.target == runner.target == PROD.in_database(5)
 
 
+@pytest.mark.parametrize(
+    ("line", "is_all"), [("create b", True), ("restore b", True), ("restore b --merge", False)]
+)
+def test_a_confirmation_says_if_a_backup_command_ignores_the_database(line, is_all):
+    question = parse_line(["backup", *line.split(), "--db", "5"]).question
+    assert ("all databases" in question.lower()) == is_all
+
+
 @awaited
 async def test_what_cannot_run_in_a_console_is_refused_with_the_reason():
     runner = Noted()

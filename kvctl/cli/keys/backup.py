@@ -21,7 +21,7 @@ from kvctl.cli.keys.progressbar import progress_bar
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import Usage, byte_rate, moment_ms, seconds, some_seconds
-from kvctl.effects import Destroys, Reads
+from kvctl.effects import Destroys, Parameters, Reads
 from kvctl.output import Json, Object, Table, View, show, suggest, tally, utc
 
 if TYPE_CHECKING:
@@ -71,7 +71,7 @@ def register(parent: typer.Typer) -> None:
 @command(
     app,
     Destroys(
-        question="Write a backup to {0}, replacing a file of that name.",
+        question="Write a backup of all databases to {0}, replacing a file of that name.",
         host=True,
         terminal=itemgetter("every"),
     ),
@@ -207,7 +207,12 @@ def verify(ctl: Ctl, path: BackupPath, at: At = None) -> None:
     )
 
 
-@command(app, Destroys(question="Restore the backup {0} into this cluster.", host=True))
+def _restore_question(given: Parameters) -> str:
+    what = "Merge" if given["merge"] else "Restore ALL DATABASES of"
+    return f"{what} the backup {show(given['path'])} into this cluster."
+
+
+@command(app, Destroys(question=_restore_question, host=True))
 def restore(
     ctl: Ctl,
     path: BackupPath,
