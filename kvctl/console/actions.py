@@ -87,6 +87,12 @@ class Outcome(Struct, frozen=True):
     out: str
     error: str
 
+    @property
+    def notes(self) -> list[str]:
+        """The lines on stderr: warnings, the next step, and the reason for a failure."""
+        lines = (line.strip().removeprefix("kvctl: ") for line in self.error.splitlines())
+        return [line for line in lines if line]
+
 
 class Runner:
     """Runs kvctl commands on the cluster that the console shows."""
@@ -213,8 +219,7 @@ def error_of(outcome: Outcome) -> str:
     """Return the error message of a failed command."""
     error = _error_object(outcome)
     if "message" not in error:  # lines for people: what failed comes first, and then what helps
-        lines = [line.strip().removeprefix("kvctl: ") for line in outcome.error.splitlines()]
-        return "; ".join(filter(None, lines)) or f"exit {outcome.code}"
+        return "; ".join(outcome.notes) or f"exit {outcome.code}"
     hint = f" (next: {error['hint']})" if error.get("hint") else ""
     return f"{error['message']}{hint}"
 

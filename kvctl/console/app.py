@@ -707,8 +707,8 @@ class Console(App[None]):
 
     @work(group="act")
     async def act(self, action: Action, *, show: bool = False) -> None:
-        """Run a command, after a confirmation if it needs one. Its result is one line; `show` opens
-        the rows of a command that has some to read.
+        """Run a command, after a confirmation if it needs one. Its result is one line; `show` adds
+        the command's warnings, and opens the rows of a command that has some to read.
         """
         try:
             call = self.runner.resolve(action)
@@ -746,7 +746,8 @@ class Console(App[None]):
             await self._until_typing_ends()
             await self.push_screen(TextDialog(action.line, lines))
         else:
-            self.say(action.result(call, rows, self._keys["heal_all"]), "good")
+            result = action.result(call, rows, self._keys["heal_all"])
+            self.say("; ".join([result, *outcome.notes]) if show else result, "good")
 
     async def _edit(self, call: Invocation) -> None:
         """Carry out `:edit KEY` in the console's own editor."""

@@ -110,6 +110,17 @@ async def test_the_result_of_a_typed_command_is_one_line_and_only_rows_to_read_g
 
 
 @awaited
+async def test_a_typed_command_that_succeeds_shows_its_warnings():
+    """They follow the result, and the next key still works."""
+    runner = Noted(SAFE, Outcome(0, "ok\n", "--mode is ignored\n  next: kvctl status\n"))
+    async with opened(CALM, (80, 24), runner=runner) as (app, pilot):
+        await pilot.press("colon", *"put a b", "enter")
+        shown = "kvctl put a b: ok; --mode is ignored; next: kvctl status"
+        await until(pilot, lambda: shown in screen_text(app))
+        assert len(app.screen_stack) == 1
+
+
+@awaited
 async def test_a_failed_command_is_told_from_its_beginning() -> None:
     """What went wrong comes before what helps. A command that changes something ends the freeze."""
     error = "kvctl: 'a' has 2 siblings\n  next: kvctl put a MERGED --context c1.abc\n"
