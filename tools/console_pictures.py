@@ -136,10 +136,8 @@ async def split(session: Session) -> None:
     await session.run("fault", "heal", "--all")
     await session.press("1")
     # The diagnosis notices the end of the partition some seconds after the heal.
-    await session.until(
-        lambda: view().point.hints == 0 and "earlier incident" in screen_text(session.app)
-    )
-    await session.until(lambda: "network partition:" not in screen_text(session.app))
+    await session.until(lambda: view().point.hints == 0)
+    await session.until(lambda: all(note.ended_ms for note in view().diagnosis.notes))
     await session.run("fault", "kill", "n3", "--yes")
     await session.until(lambda: (view().point.hints or 0) > 400)
     session.save("overview")
