@@ -135,8 +135,8 @@ async def split(session: Session) -> None:
         session.save(name)
     await session.run("fault", "heal", "--all")
     await session.press("1")
-    # The diagnosis notices the end of the partition some seconds after the heal.
     await session.until(lambda: view().point.hints == 0)
+    # The diagnosis notices the end of the partition some seconds after the heal.
     await session.until(lambda: all(note.ended_ms for note in view().diagnosis.notes))
     await session.run("fault", "kill", "n3", "--yes")
     await session.until(lambda: (view().point.hints or 0) > 400)
