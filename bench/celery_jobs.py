@@ -27,7 +27,7 @@ RUNS = 3
 LIBRARIES = {"Celery": "celery", "BullMQ": "bullmq"}
 METHOD = f"""\
 One producer sends {JOBS:,} small jobs, and then one worker with default settings runs them.
-Both connect to one of three or five nodes with fsync, or to one Redis with `appendfsync always`.
+Both connect to one node of a three- or five-node cluster with fsync, or to one Redis with `appendfsync always`.
 Each figure is the median of {RUNS} interleaved runs, and their range. Sending includes the producer's start.
 CPU time is that of all nodes with their Lua processes, from the producer's start to the end of the run.
 A run ends when 98 % of the jobs are done."""

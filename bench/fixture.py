@@ -34,7 +34,7 @@ RESTART, FLUSH = "a reset with a restart", "a reset of 10 keys with `flush`"
 METHOD = f"""\
 The small test creates a table with an index, puts {ITEMS} items and queries them, with boto3.
 Each figure is the median of {ROUNDS} rounds, with its range.
-A round runs the test and its reset five times, and all five count.
+A round runs the test and its reset five times, so those two rows have five samples from each round.
 moto, an emulator of AWS, runs as a server, with one copy in memory. The nodes sync each write to disk."""
 Times = defaultdict[str, list[float]]
 

@@ -181,8 +181,9 @@ def main() -> None:
     parser.add_argument("--baseline", type=Path, help="compare with the idle rate of this checkout")
     options = parser.parse_args()
     method = (
-        f"A fourth node joins three SQLite nodes. A client sends {RATE} `strong` reads and writes per second, "
-        "one at a time, and a latency counts from when its request was due. A failed request ends the benchmark. "
+        f"A fourth node joins three SQLite nodes. A client sends {RATE} requests per second, "
+        "one at a time, alternating `strong` writes and reads. A latency counts from when its request was due, "
+        "so it includes the wait behind a slow request. A failed request ends the benchmark. "
         "The default transfer throttle applies; it limits an idle join of large values. "
         "A column names the number of keys in the cluster and the size of their values. "
         "The rates count the keys that the new node receives; idle means without the client. "

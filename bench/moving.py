@@ -93,8 +93,9 @@ def main(count: int = KEYS, rounds: int = ROUNDS) -> None:
     publish(
         "moving",
         f"`kvctl import` writes {count:,} strong keys with values of {VALUE_BYTES} B into three new nodes, in "
-        f"{rounds} interleaved rounds. The rate includes the check of a file, but not the final comparison. "
-        "The seconds include both; only the imports from a Redis URL and an RDB file make that comparison. "
+        f"{rounds} interleaved rounds. kvctl checks a file before it imports it. "
+        "After an import from a Redis URL or an RDB file, it also compares the keys with their source. "
+        "The rate includes the check but not the comparison, and the seconds include both. "
         "The column `relative` divides the rate by that of JSON Lines. "
         "The last column divides kvctl's peak memory by that of an import of a tenth of the keys.",
         table((*columns, "relative to a tenth of the keys"), rows),

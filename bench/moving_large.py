@@ -137,7 +137,9 @@ def main(count: int = ELEMENTS) -> None:
         f"compares it. The cluster has {NODES} nodes with default settings, and keeps three copies. "
         "After the import, the nodes flush their memtables and stop, so the written bytes include both the "
         "log and the table. The CPU time is that of kvctl and all nodes until then. "
-        f"Each ratio is to a key with {count // 10:,} elements, from one run of each size.",
+        f"Each ratio divides the figure to its left by that for a key with {count // 10:,} elements, "
+        "so 10 means linear growth. Each size is run once. "
+        "Other programs share the cores, so the CPU times are approximate.",
         table(columns, rows),
     )
 

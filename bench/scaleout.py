@@ -36,12 +36,18 @@ GROUPED = "groups"
 """Not imported, because `--source` may name a release without this placement."""
 METHOD = f"""\
 **This is a model, not a measurement of nine machines.**
+It is an event simulation that runs the real node code in one process, on a virtual clock. Each iteration of
+a node's event loop occupies that node's simulated core for the CPU time that it really took. Sending,
+disk syncs and network hops have [fixed costs](internals/benchmarks.md#clusters-that-have-grown).
+A rate is the number of requests answered per second of virtual time.
+
 Each cluster grew from three nodes by single joins, and has a core and {IN_FLIGHT} requests in flight
 for each node. An `MGET` or a pipeline has {PIPELINE} keys. It counts as eight of the requests in flight,
 but as one request in the tables. Redis clients use mode `strong`. Flushes and the clients' CPU time are left out.
 The cluster "regrouped" ran `kvctl cluster regroup` after its joins, and "groups" kept its groups at each join.
-The second table has absolute numbers, which can be below 1 because requests share messages.
-In the first, larger clusters show their ratio to three nodes:
+A cluster-aware client sends each key to its first owner; the other Redis clients send any key to any node.
+The second table counts messages per request, which can be below 1 because requests share messages.
+The first table has the rate of three nodes, and for each larger cluster the ratio to that rate:
 the median of {ROUNDS} interleaved rounds, and their range."""
 
 
