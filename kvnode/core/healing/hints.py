@@ -226,11 +226,13 @@ class Hints:
             return None
         if hint.held.digest != sent.digest:
             return kept.queue.append(sent.key)  # more came for it while this was on its way
+        if sent.handed:
+            return self._arrived(sent)
+        if sent.to != sent.owner:
+            return self._spread(sent.owner, sent.key, sent.to)
         kept.delivered += 1
         kept.window_count += 1
         self._local.counters["hints_delivered"] += 1
-        if sent.to != sent.owner and not sent.handed:
-            return self._spread(sent.owner, sent.key, sent.to)
         self._arrived(sent)
         if not kept.hints:
             self._local.event(events.HINTS_DELIVERED(node=sent.owner, hints=kept.delivered))

@@ -12,6 +12,7 @@ from kvnode.protocol.messages import Error
 from kvnode.protocol.types import ALL
 from kvnode.sim.world.world import World
 from tests.harness.events import emitted
+from tests.harness.sim.registers import counter
 from tests.harness.sim.stories import values
 
 
@@ -218,8 +219,10 @@ def test_an_owner_away_for_too_long_is_left_to_anti_entropy() -> None:
     assert world.wait(world.put("k", "v", via=world.stranger("k"))).written
     world.restart(owners[0], owners[1])
     world.run_until(lambda: world.hinted == 1, within_ms=5_000)
+    delivered = counter(world, "hints_delivered")
     world.run(15_000)
     assert world.hinted == 0
+    assert counter(world, "hints_delivered") == delivered, "its own owner has got nothing"
     world.restart(owners[2])
     world.converge()
     assert values(world.replicas("k")) == {owner: [b"v"] for owner in owners}

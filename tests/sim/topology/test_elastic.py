@@ -12,7 +12,7 @@ import pytest
 from kvctl.scenarios.simulating import run
 from kvnode.config import Settings
 from kvnode.protocol import causes
-from kvnode.protocol.events import NODE_REMOVED
+from kvnode.protocol.events import HINTS_DELIVERED, NODE_REMOVED
 from kvnode.protocol.messages import (
     Error,
     Failed,
@@ -26,7 +26,7 @@ from kvnode.sim.cases.reshaping import Watch
 from kvnode.sim.presets import draw
 from kvnode.sim.world.world import World
 from tests.harness.cases import later
-from tests.harness.events import says
+from tests.harness.events import emitted, says
 from tests.harness.sim.reshaping import (
     FORCE,
     JOIN,
@@ -169,6 +169,24 @@ def test_a_node_leaves_only_when_it_keeps_no_hint() -> None:
     world.run_until(lambda: world.ring.member(NodeId(keeper)) is None, 120_000)
     assert not world.node(keeper).disk.hinted
     until_shaped(world)
+
+
+def test_hints_that_a_leaving_node_hands_to_another_do_not_count_as_delivered() -> None:
+    world = filled(nodes=6)
+    world.crash("n2")
+    world.run(4_000)
+    calls = [world.put(f"h{i}", "v", via="n1", client=f"c{i}") for i in range(60)]
+    for call in calls:
+        assert world.wait(call).written
+    keeper = max(("n3", "n4", "n5", "n6"), key=lambda name: len(world.node(name).disk.hinted))
+    leaving = world.node(keeper)
+    assert leaving.disk.hinted
+    committed(world, "n1", (LEAVE, keeper, ""))
+
+    world.run_until(lambda: not leaving.disk.hinted, 120_000)
+    assert world.hinted
+    assert leaving.local.counters["hints_delivered"] == 0
+    assert not emitted(leaving.local, HINTS_DELIVERED)
 
 
 def test_a_lost_majority_is_removed_by_force_and_what_is_left_serves() -> None:
