@@ -58,6 +58,9 @@ class RedisPrimary:
             for _ in commands:
                 try:
                     yield self._connection.read_response()
+                except redis.exceptions.AskError as error:  # ASK or MOVED, without that word
+                    text = f"slot {error.slot_id} has moved, or moves, to {error.host}:{error.port}"
+                    yield redis.ResponseError(text)
                 except redis.ResponseError as error:
                     yield error
         except redis.AuthenticationError:

@@ -95,7 +95,8 @@ def read_keys(
         try:
             yield from SteppedRead(primary, header, field_ttls=field_ttls).result()
         except Refused as error:
-            if primary.call("EXISTS", header.key):
+            (exists,) = primary.pipeline([("EXISTS", header.key)])
+            if exists != 0:  # also an error, as for a key whose slot has moved
                 yield Unreadable(header.key, error.message)
 
 

@@ -11,10 +11,13 @@ import redis
 from kvctl.client.errors import Invalid, NoEndpoint
 from kvctl.client.items import Sibling
 from kvctl.migrate import primary
+from kvctl.migrate.redisreads import SMALL_ELEMENTS, SteppedRead
 from kvctl.migrate.redisside import RedisSide
 from kvctl.migrate.server import RedisServer, parse_url
-from kvctl.migrate.values import KeyValue
+from kvctl.migrate.values import KeyValue, Unreadable
 from kvnode.protocol.redis.kinds import LIST, pack_collection
+from kvnode.protocol.ring import hash_slot
+from tests.conftest import eventually
 from tests.harness.fronts.certificates import certificate
 from tools.live.procs import free_ports
 from tools.live.redis_server import redis_server
@@ -76,6 +79,33 @@ def test_a_restarted_server_is_not_read(start, tmp_path) -> None:
         for _ in range(2):
             with pytest.raises(Invalid, match="restarted"):
                 side.denied([b"a"])
+
+
+def test_a_large_key_whose_slot_moves_while_it_is_read_is_left_out(start, monkeypatch) -> None:
+    buses = free_ports(2)
+    (url, first), (other_url, second) = (
+        start("--cluster-enabled", "yes", "--cluster-port", bus) for bus in buses
+    )
+    first.execute_command("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+    second.execute_command("CLUSTER", "MEET", "127.0.0.1", url.rpartition(":")[2], buses[0])
+    assert eventually(
+        lambda: all(b"state:ok" in c.execute_command("CLUSTER", "INFO") for c in (first, second))
+    )
+    first.rpush("queue", *range(SMALL_ELEMENTS + 1))
+    first_id, second_id = (c.execute_command("CLUSTER", "MYID") for c in (first, second))
+    result = SteppedRead.result
+
+    def after_the_key_has_moved(read):
+        second.execute_command("CLUSTER", "SETSLOT", hash_slot(b"queue"), "IMPORTING", first_id)
+        first.execute_command("CLUSTER", "SETSLOT", hash_slot(b"queue"), "MIGRATING", second_id)
+        first.migrate("127.0.0.1", other_url.rpartition(":")[2], ["queue"], 0, 10_000)
+        return result(read)
+
+    monkeypatch.setattr(SteppedRead, "result", after_the_key_has_moved)
+    with closing(RedisServer(url)) as server:
+        (found,) = RedisSide(server, 0).read([b"queue"])
+    assert isinstance(found, Unreadable) and found.key == b"queue"
+    assert f"slot {hash_slot(b'queue')} has moved" in found.reason
 
 
 def test_a_certificate_may_name_the_host_of_a_cluster_that_announces_addresses(start, tmp_path):
