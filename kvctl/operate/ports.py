@@ -33,7 +33,7 @@ def port_notes(cluster: ClusterReport) -> list[Finding]:
     nodes = []
     for (node, door, address), problem in zip(ports, problems, strict=True):
         if problem:
-            bound = "" if door.address == address else f"; it listens on {door.address}"
+            bound = "" if door.address == address else f"; the node advertises {door.address}"
             failed.append(f"the {door.protocol} port of {node} at {address} ({problem}{bound})")
             nodes.append(show(node))
     if not failed:

@@ -26,6 +26,7 @@ def test_a_client_port_that_accepts_no_connection_is_a_note():
         cluster = SimpleNamespace(ring=ring, reports=[SimpleNamespace(doors=[door])])
         (note,) = port_notes(cluster)
         assert note.state == "NOTE" and "redis port of n1" in note.detail
+        assert f"advertises {door.address}" in note.detail
         port.listen()
         assert port_notes(cluster) == []
 
