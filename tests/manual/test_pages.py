@@ -16,6 +16,7 @@ from kvctl.facts.diagnosis.causes import RULES
 from kvctl.facts.rules import HELP
 from kvnode import __version__
 from kvnode.config import Settings
+from kvnode.fronts.redis.table import TOP as REDIS_COMMANDS
 from kvnode.shell.flags import FLAGS, option
 from kvnode.shell.monitoring.metrics import METRICS
 from tests.harness.source import ROOT
@@ -111,6 +112,14 @@ def test_every_metric_is_told() -> None:
     table = page.partition("\n## Metrics\n")[2].partition("\n| label of")[0]
     told = re.findall(r"`(\w+)`", " ".join(re.findall(r"(?m)^\| ([^|]+)", table)))
     assert sorted(told) == sorted(metric.name for metric in METRICS)
+
+
+def test_the_redis_page_names_every_command_and_promises_none_that_is_missing() -> None:
+    page = read("docs/redis.md")
+    supported = {name.upper() for name in REDIS_COMMANDS}
+    assert supported <= set(re.findall(r"[A-Z][A-Z._]+", page))
+    lists = " ".join(re.findall(r"As in Redis: ([^.]*)\.", page))
+    assert {"GET", "HSET"} <= set(re.findall(r"`([A-Z]+)", lists)) <= supported
 
 
 def test_only_the_upgrade_page_names_releases() -> None:
