@@ -6,7 +6,7 @@ repeated. Never: edits a list that it cannot read.
 
     DIR/cluster.secret    the cluster's key pair, from which all key files are made
     DIR/cluster.next      the pair that will follow it, between the steps `trust` and `switch`
-    DIR/identities        the list that each node reads; it has no secret
+    DIR/identities        the list that each node reads; of a password it has only the hash
     DIR/NAME.key          for NAME alone
     DIR/NAME.password     for NAME alone, if it has a password for the Redis door
     DIR/NAME.aws          for NAME alone: its credentials for the DynamoDB door, once they are asked for

@@ -1,7 +1,7 @@
 """The list of identities: who is known to a node, by which credentials, and in which role.
 
 Promises: a list is taken whole or not at all, and an error names the line. A credential belongs to
-one identity. Never: holds a secret, or repeats the text of a wrong line, where one may stand.
+one identity. Never: holds a password or secret key, or repeats a wrong line, where one may stand.
 
     # NAME  ROLE   CREDENTIALS
     n1      node   key=BASE64
