@@ -38,7 +38,7 @@ METHOD = f"""\
 **This is a model, not a measurement of nine machines.**
 It is an event simulation that runs the real node code in one process, on a virtual clock. Each iteration of
 a node's event loop occupies that node's simulated core for the CPU time that it really took. Sending,
-disk syncs and network hops have [fixed costs](internals/benchmarks.md#clusters-that-have-grown).
+disk syncs and network hops have fixed costs.
 A rate is the number of requests answered per second of virtual time.
 
 Each cluster grew from three nodes by single joins, and has a core and {IN_FLIGHT} requests in flight
