@@ -24,6 +24,12 @@ RESERVATION_MS_MAX = 120_000
 MEASURED_KEYS = 8
 """Values that are loaded at once to learn their size. Where none can be large, so many stand for all."""
 
+UNSAMPLED_KEYS_MAX = 16
+"""A reading of more keys, some of which other nodes may own, begins with `MEASURED_KEYS` of them."""
+
+MEASURED_MS, MEASURED_KEYS_MAX = 1_000, 4_096
+"""How long a node goes by the size of a large value that it has loaded, and for how many keys."""
+
 FETCHES_AT_ONCE, FETCHED_BYTES_MAX = 4, 4 * 1024 * 1024
 """A batched read reserves this part of the pool `steps` for records of foreign keys, and at most these bytes."""
 

@@ -18,6 +18,8 @@ from collections.abc import Callable, Collection, Sequence, Sized
 from functools import partial
 from typing import Any
 
+from msgspec.structs import replace
+
 from kvnode import config
 from kvnode.core.admission.checks import Admission
 from kvnode.core.admission.databases import are_stored_keys
@@ -35,6 +37,7 @@ from kvnode.core.state.memory import RequestId
 from kvnode.core.state.ports import Publishes
 from kvnode.core.tasks.scheduler import Tasks
 from kvnode.core.transactions.coordinator import Transactions
+from kvnode.protocol import causes
 from kvnode.protocol.messages import Failed, Get, Got, Put, Stale, Transact, Written
 from kvnode.protocol.redis.databases import TABLES_HEADER
 from kvnode.protocol.replication import FETCHING_PROTOCOL
@@ -141,7 +144,7 @@ class Reception:
             self._overload.refuse(sender, get)
             return False
         may_be_large = self._allows_large or self._large_work or self._local.caches.budgets
-        return not (may_be_large and self._large.takes(sender, get))
+        return not ((may_be_large or get.room) and self._large.takes(sender, get))
 
     def _on_forwarded_get(self, sender: NodeId, get: Get) -> None:
         """Its sender has found no agreement, unless it is too old to try. That is tried again only for a
@@ -278,7 +281,19 @@ class Reception:
             return self.tasks.on_answer(answer)
         if type(answer) is not Written and not self._forwarder.awaits(answer.rid):
             self.batch_reads.on_early_reply(sender, answer.rid)
+        if type(answer) is Failed and answer.cause == causes.NEEDS_ROOM:
+            return self._on_size(sender, answer)
         return self._forwarder.on_reply(sender, answer)
+
+    def _on_size(self, owner: NodeId, answer: Failed) -> None:
+        """An owner's value exceeds the room of a get. A task reserves for itself."""
+        request = self._forwarder.withdraw_get(owner, answer.rid)
+        if request is None:
+            return self._local.ignore("forwarded_reply")
+        client, get, deadline = request
+        if client == self._local.me:
+            return self._outbox.send(client, replace(answer, rid=get.rid))
+        return self._large.on_size(client, get, answer.size, deadline)
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""

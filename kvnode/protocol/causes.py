@@ -443,6 +443,12 @@ NO_MEMORY = Cause(
     "other large requests use this node's memory (request_memory_bytes). Nothing was done: "
     "try again",
 )
+NEEDS_ROOM = Cause(
+    "needs_room",
+    Error.OVERLOADED,
+    "the value is larger than the memory that the asking node has reserved for it",
+    level="info",
+)
 TOO_MANY_PENDING = Cause(
     "too_many_pending",
     Error.OVERLOADED,

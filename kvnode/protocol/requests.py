@@ -50,6 +50,8 @@ FENCING_PROTOCOL = 6
 """The member protocol whose proposers obey fences (docs/internals/conditions.md)."""
 SIBLING_PUTS_PROTOCOL = 6
 """The member protocol that knows `Put.others`."""
+ROOM_PROTOCOL = 8
+"""Owners heed `Get.room`."""
 WITH_OTHERS = b"kv:siblings"
 """The `function` of such a put. It makes a node of an older protocol refuse the put, not ignore the field."""
 
@@ -91,6 +93,9 @@ class Get(Wire, frozen=True, tag=2):
     """The database of the key (`redis/databases.py`)."""
     detail: Annotated[int, Meta(ge=WHOLE, le=NO_VALUES)] = WHOLE
     """Nodes before 0.6.0 ignore it."""
+    room: Count = 0
+    """For a forwarded get: the bytes for which its sender has memory; 0 for any. An owner with a larger
+    value answers with its size (`causes.NEEDS_ROOM`)."""
 
 
 class OtherValue(Struct, frozen=True, array_like=True, gc=False):
@@ -600,6 +605,8 @@ class Failed(Wire, frozen=True, tag=23):
     """A name of `causes.py`. Empty if an older node has sent a sentence that nobody decides by."""
     plain: Text = ""
     """The sentence for people, where `message` is a frozen one."""
+    size: Count = 0
+    """For `causes.NEEDS_ROOM`: the bytes of the value."""
 
     def __post_init__(self) -> None:
         if self.message and not self.cause:

@@ -11,11 +11,13 @@ from urllib.parse import urlsplit
 import hiredis
 import pytest
 
+from kvnode.protocol.ring import partition_of
 from tests.harness.live.capped import CAP, LARGE, MB, ON_LINUX, capped, connect
 
 pytestmark = [ON_LINUX, pytest.mark.timeout(900)]
 VALUE = b"x" * LARGE
 PAGES = [f"page:{number}" for number in range(10)]
+TAGGED = [f"{{user}}:{number}" for number in range(10)]
 ITEMS = [{"id": {"S": str(number)}} for number in range(10)]
 READ_ALL = "return redis.call('mget', unpack(KEYS))"
 
@@ -81,6 +83,13 @@ REQUESTS = {
 }
 
 
+TAGGED_REQUESTS = {
+    "tagged-exists": lambda node, _: redis_call(node, [("EXISTS", *TAGGED)], 0),
+    "tagged-mget": lambda node, _: redis_call(node, [("MGET", *TAGGED[:3])], 3 * LARGE),
+    "tagged-get": lambda node, n: redis_call(node, [("GET", TAGGED[n % 10])], LARGE),
+}
+
+
 async def create_table(node):
     created = await table_call(
         node,
@@ -94,7 +103,8 @@ async def create_table(node):
 
 
 async def crowd(nodes, kinds):
-    calls = [REQUESTS[kind](nodes[n % len(nodes)], n) for n, kind in enumerate(kinds)]
+    requests = REQUESTS | TAGGED_REQUESTS
+    calls = [requests[kind](nodes[n % len(nodes)], n) for n, kind in enumerate(kinds)]
     return Counter(zip(kinds, await asyncio.gather(*calls), strict=True))
 
 
@@ -107,6 +117,14 @@ def small_gets(client, over):
     return waits
 
 
+def strangers_first(running):
+    """The nodes, beginning with those that have no copy of the tagged keys."""
+    with running.client() as client:
+        ring = client.admin.ring()
+    owners = ring.owner_ids(partition_of(b"{user}", ring.q))
+    return [running.node(name) for name in sorted(running.nodes, key=owners.__contains__)]
+
+
 def run_crowd(kinds, nodes=3, asked=1, most=CAP):
     with (
         capped(nodes, most) as running,
@@ -117,7 +135,9 @@ def run_crowd(kinds, nodes=3, asked=1, most=CAP):
         for key in PAGES:
             client.set(key, VALUE)
             client.rpush("list", VALUE)
-        targets = [running.node(name) for name in list(running.nodes)[:asked]]
+        for key in TAGGED if TAGGED_REQUESTS.keys() & kinds else ():
+            client.set(key, VALUE)
+        targets = strangers_first(running)[:asked]
         asyncio.run(create_table(targets[0]))
         over = Event()
         small = threads.submit(small_gets, client, over)
@@ -138,8 +158,16 @@ def test_reads_that_would_not_fit_together_all_get_their_values():
 @pytest.mark.slow
 @pytest.mark.parametrize(("nodes", "asked"), [(3, 1), (3, 3), (5, 5)])
 def test_a_mixed_crowd_is_answered_or_refused_while_small_gets_go_on(nodes, asked):
-    outcomes = run_crowd([*REQUESTS] * 63, nodes, asked)
+    outcomes = run_crowd([*REQUESTS, *TAGGED_REQUESTS] * 46, nodes, asked)
     assert outcomes["mget", "answered"] and outcomes["multi", "answered"]
+
+
+@pytest.mark.slow
+def test_a_crowd_with_one_hash_tag_waits_at_a_node_without_copies():
+    outcomes = run_crowd([*TAGGED_REQUESTS, "tagged-get"] * 40, nodes=5)
+    failed = [reply for _, reply in outcomes if reply != "answered"]
+    assert all("request_memory_bytes" in reply for reply in failed), failed
+    assert all(outcomes[kind, "answered"] for kind in TAGGED_REQUESTS)
 
 
 @pytest.mark.slow

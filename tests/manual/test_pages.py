@@ -171,7 +171,7 @@ def test_the_readme_leads_to_every_page() -> None:
 def test_the_changelog_begins_with_this_version() -> None:
     """The package, the programs and the changelog name one version."""
     assert tomllib.loads(read("pyproject.toml"))["project"]["version"] == __version__
-    assert re.findall(r"(?m)^## (.+)", read("CHANGELOG.md"))[0] == __version__
+    assert re.findall(r"(?m)^## (?!Unreleased$)(.+)", read("CHANGELOG.md"))[0] == __version__
     files = ("docs/deployment.md", "deploy/compose.yaml", "deploy/kubernetes/kustomization.yaml")
     for file in (*files, "deploy/Containerfile"):
         assert set(re.findall(r"(?:kvctl:|newTag: )(\d\S+)", read(file))) == {__version__}, file

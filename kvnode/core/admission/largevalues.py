@@ -2,6 +2,13 @@
 
 Promises: the requests of one sender for one key keep their order. Never: holds up a put that was forwarded
 or is a step of a transaction: its coordinator has the memory for it.
+
+A node without a copy cannot know that a value is large. Its get names the room that it has, the owner
+answers with the size, and the get then waits at the node that its client has asked:
+
+    client ─► n4 ── Get(room) ──► owner      takes: the value exceeds the room
+              n4 ◄─ NEEDS_ROOM ── owner      on_size: reserve in `values`, or wait
+              n4 ── Get ────────► owner      takes: reserve in `steps`, or wait
 """
 
 from __future__ import annotations
@@ -11,6 +18,7 @@ from collections.abc import Callable
 from functools import partial
 
 from kvnode.core.registers.round import refuse
+from kvnode.core.requests.rules import with_time_left
 from kvnode.core.state.demand import (
     after_waiting,
     has_deadline,
@@ -21,7 +29,7 @@ from kvnode.core.state.demand import (
 from kvnode.core.state.local import Local
 from kvnode.core.state.memory import RequestId
 from kvnode.protocol import causes
-from kvnode.protocol.messages import Get, Put
+from kvnode.protocol.messages import Failed, Get, Put
 from kvnode.protocol.types import Address, Millis
 
 
@@ -44,9 +52,27 @@ class LargeValues:
                 return False
             sent = len(request.value or b"") + written_bytes(request.function, request.args)
         size = sent + stored_bytes(local, (request.key,))
-        follows = self.waiting and (sender, request.key) in self.waiting
+        if type(request) is Get and request.forwarded and 0 < request.room < size:
+            told = Failed.of(causes.NEEDS_ROOM(), request.rid, local.routes.epoch, size=size)
+            local.outbox.send(sender, told)
+            return True
+        follows = bool(self.waiting) and (sender, request.key) in self.waiting
         if size <= memory.small and not follows:
             return False
+        return self._waits(sender, request, size, sent, follows=follows)
+
+    def on_size(self, client: Address, get: Get, size: int, deadline: Millis) -> None:
+        """An owner has told the size of a client's value. Ask again once there is memory for it."""
+        rest = with_time_left(get, max(1, deadline - self._local.now))
+        follows = (client, get.key) in self.waiting
+        if not self._waits(client, rest if has_deadline(client) else get, size, 0, follows=follows):
+            self._begin(client, rest)
+
+    def _waits(
+        self, sender: Address, request: Get | Put, size: int, sent: int, *, follows: bool
+    ) -> bool:
+        """False if a request has its memory now. sent: the bytes that it holds while it waits."""
+        local, memory = self._local, self._memory
         holder = RequestId(sender, request.rid)
         pool = memory.steps if isinstance(sender, str) else memory.values
         if holder in pool.held or (not follows and pool.take(holder, size)):

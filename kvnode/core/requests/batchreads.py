@@ -45,6 +45,7 @@ from kvnode.core.requests.readplans import (
 from kvnode.core.requests.readvotes import BatchRead, ListRead, Question
 from kvnode.core.requests.rules import with_time_left
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
+from kvnode.core.state.demand import with_room
 from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import ListOutcome
@@ -239,7 +240,7 @@ class BatchReads:
                 gets = 0 if batch.hedged else bisect_left(shown, len(batch.gets))
                 question.rids = rids = self._forwarder.draw_ids(gets) if gets else []
                 fetch = ForeignKeys(
-                    gets=[batch.gets[place][1] for place in shown[:gets]] if gets else [],
+                    gets=self._gets_for_owner(batch, shown[:gets]) if gets else [],
                     rids=rids,
                     keys=list(map(key_at, shown[gets:])),
                     compared=list(map(key_at, compared)),
@@ -248,6 +249,13 @@ class BatchReads:
             keys, digests = list(map(key_at, own)), list(map(batch.digests.__getitem__, own))
             among = [index for index, place in enumerate(own) if place in vacant] if vacant else []
             self._send(batch, question, keys, digests, among, fetch)
+
+    def _gets_for_owner(self, batch: BatchRead, places: list[int]) -> list[Get]:
+        """The gets at these places, which an owner may take over."""
+        local, gets = self._local, batch.gets
+        if local.caches.largest_pair_bytes <= local.memory.small:
+            return [gets[place][1] for place in places]
+        return [with_room(local, *gets[place]) for place in places]
 
     def _reserve(self, batch: BatchRead, columns: Mapping[Column, list[int]]) -> int:
         """Take memory for the records that are asked for, if there is any. Returns the bytes for each."""
@@ -262,7 +270,10 @@ class BatchReads:
             memory.steps.capacity // config.FETCHES_AT_ONCE,
             config.FETCHED_BYTES_MAX,
         )
-        if size <= memory.small or not memory.steps.take(batch, batch.reserved + size):
+        # Large values must not pass those that wait, or add to replies that nobody reads.
+        if size <= memory.small or size > memory.values.room_for(batch):
+            return 0
+        if not memory.steps.take(batch, batch.reserved + size):
             return 0
         batch.reserved += size
         return size // records

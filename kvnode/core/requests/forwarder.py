@@ -22,6 +22,7 @@ from kvnode.core.requests.contexts import with_name
 from kvnode.core.requests.replacing import is_blind
 from kvnode.core.requests.rules import anew, overdue, patience_ms
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
+from kvnode.core.state.demand import with_room
 from kvnode.core.state.local import Local
 from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.protocol import causes, events
@@ -182,6 +183,8 @@ class Forwarder:
     def _attempt(self, request: Forwarded, owner: NodeId) -> None:
         local = self._local
         ask, rid = self._anew(request), self._rids.next()
+        if type(ask) is Get:
+            ask = with_room(local, request.client, ask)
         assert not ask.forwarded, f"{ask.key!r} would go on a second hop"
         delay = self._delays[type(ask)].ms
         onward = replace(ask, rid=rid, forwarded=True, epoch=local.routes.epoch_of(ask.key))
@@ -211,6 +214,17 @@ class Forwarder:
     def awaits(self, rid: int) -> bool:
         """Whether an attempt with this id is open."""
         return rid in self._pending
+
+    def withdraw_get(self, owner: NodeId, rid: int) -> tuple[Address, Get, Millis] | None:
+        """End the get that has this attempt at this owner, without an answer. Returns its client, itself
+        and its deadline.
+        """
+        request = self._pending.get(rid)
+        if request is None or request.attempts[rid] != owner or type(request.ask) is not Get:
+            return None
+        self._local.peers.served[owner] = request.sent
+        self._close(request)
+        return request.client, request.ask, request.deadline
 
     def on_reply(self, sender: NodeId, reply: Got | Written | Failed) -> None:
         """An owner's answer, passed on under the client's own request id."""

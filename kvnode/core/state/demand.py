@@ -1,11 +1,12 @@
 """How much memory a request will need, judged before it begins, and how long it may wait for that.
 
 Promises: it loads little more than the caller has room for. Never: is exact: it knows only this node's copies.
+The size of any other value is told by its owner, if a get's `room` is too small for it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from contextlib import suppress
 from typing import TypeVar
 
@@ -14,8 +15,10 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.metering.counts import DOOR_PREFIX
 from kvnode.core.state.local import Local
+from kvnode.core.state.memory import RequestId
 from kvnode.core.values.store import Unreadable
 from kvnode.protocol.messages import Get, Put, Transact
+from kvnode.protocol.requests import ROOM_PROTOCOL
 from kvnode.protocol.types import Address, Millis
 
 Request = TypeVar("Request", bound=Get | Put | Transact)
@@ -24,14 +27,32 @@ _OFFSETS_PER_BYTE = {b"SETRANGE": 1, b"SETBIT": 8}
 
 def stored_bytes(local: Local, keys: Sequence[bytes]) -> int:
     """The size of this node's copies of a few keys, in either mode."""
+    memory, recalled = local.memory, 0
+    large = memory.large_keys
+    if large.sizes:
+        recalled = sum([large.recall(key, local.now) for key in keys])
+        keys = [key for key in keys if key not in large.sizes]
+    sizes = _loaded_sizes(local, keys) if keys else ()
+    loaded = sum(sizes)
+    if loaded > memory.small:
+        for key, size in zip(keys, sizes, strict=True):
+            if size > memory.small:
+                large.note(key, size, local.now)
+    return recalled + loaded
+
+
+def _loaded_sizes(local: Local, keys: Sequence[bytes]) -> list[int]:
     outbox = local.outbox
-    size = sum(map(len, filter(None, outbox.registers_of(keys)))) if outbox.any_registers else 0
+    if outbox.any_registers:
+        sizes = [len(register or b"") for register in outbox.registers_of(keys)]
+    else:
+        sizes = [0] * len(keys)
     if outbox.any_records:
-        for key in keys:
+        for place, key in enumerate(keys):
             with suppress(Unreadable):  # the request itself meets the damage
                 if (held := outbox.read(key)) is not None:
-                    size += len(held.blob)
-    return size
+                    sizes[place] += len(held.blob)
+    return sizes
 
 
 def expected_bytes(local: Local, keys: Sequence[bytes], room: int) -> int:
@@ -51,6 +72,34 @@ def expected_bytes(local: Local, keys: Sequence[bytes], room: int) -> int:
     if size * len(keys) > local.memory.small and not local.routes.sole_peers:
         loaded = [key for key in loaded if local.routes.holds_all((key,))]
     return size * len(keys) // max(1, len(loaded))
+
+
+def with_room(local: Local, client: Address, get: Get) -> Get:
+    """The get of a foreign key as its owner has to see it. A client's may bring a large value only once it
+    has memory in the pool `values`. A task says itself what it has room for.
+    """
+    memory = local.memory
+    if local.protocol < ROOM_PROTOCOL:
+        room = 0
+    elif client == local.me:
+        room = get.room
+    elif local.caches.largest_pair_bytes <= memory.small:
+        room = 0
+    else:
+        room = 0 if RequestId(client, get.rid) in memory.values.held else memory.small
+    return get if room == get.room else replace(get, room=room)
+
+
+def room_per_key(local: Local, holder: Hashable, keys: int) -> int:
+    """The `room` of the gets of a transaction with so many keys; 0 if their sizes do not matter.
+
+    holder: for whom it takes memory; None if its caller has that.
+    """
+    memory = local.memory
+    if holder is None or local.routes.sole_peers or local.protocol < ROOM_PROTOCOL:
+        return 0
+    room = 2 * max(memory.small, memory.transactions.held.get(holder, 0)) // max(1, keys)
+    return max(1, room) if room < local.caches.largest_pair_bytes else 0
 
 
 def loadable(local: Local, keys: Sequence[bytes]) -> int:

@@ -131,6 +131,27 @@ class MemoryPool:
             self._budget.outbox.soon(waiter.resume, False)
 
 
+class LargeKeys:
+    """The sizes of own values that were found to be large a moment ago. A crowd then loads each only once."""
+
+    def __init__(self) -> None:
+        self.sizes: dict[bytes, int] = {}
+        self._until: Millis = 0
+
+    def note(self, key: bytes, size: int, now: Millis) -> None:
+        """Remember the size of a value that was just loaded."""
+        if not self.sizes or len(self.sizes) >= config.MEASURED_KEYS_MAX:
+            self.sizes.clear()
+            self._until = now + config.MEASURED_MS
+        self.sizes[key] = size
+
+    def recall(self, key: bytes, now: Millis) -> int:
+        """The remembered size; 0 if there is none."""
+        if now >= self._until:
+            self.sizes.clear()
+        return self.sizes.get(key, 0)
+
+
 class MemoryBudget:
     """The pools of one node. Work in one pool depends only on later ones, so no wait is circular."""
 
@@ -139,6 +160,7 @@ class MemoryBudget:
         self.outbox = outbox
         self.small = limit // config.SMALL_REQUESTS
         """The size up to which a request needs no pool."""
+        self.large_keys = LargeKeys()
         copies = config.VALUE_COPIES
         self.input = MemoryPool(self, limit // 4, 1, replies=False)
         """Commands that are being received, are queued in a `MULTI`, or wait to begin."""

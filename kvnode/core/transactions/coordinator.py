@@ -344,9 +344,8 @@ class Transactions:
         self, client: Address, ask: Transact, deadline: Millis, known: Reading | None = None
     ) -> Coroutine[None]:
         """Carry out a transaction that only reads. known: what a batched read has found for it."""
-        snapshots = Snapshots(
-            self._local, self.tasks, deadline, self._reservations.holder(client, ask), known
-        )
+        holder = self._reservations.holder(client, ask)
+        snapshots = Snapshots(self._local, self.tasks, deadline, holder, known, grouped=ask.grouped)
 
         def answer(result: Reply | Failed) -> None:
             if result is OUT_OF_MEMORY:

@@ -15,16 +15,19 @@ from kvnode import config
 from kvnode.core.functions import GONE, Content
 from kvnode.core.functions.content import Changes, Problem, refused_read
 from kvnode.core.functions.paged.reader import DAMAGED
+from kvnode.core.functions.replies import over_budget
 from kvnode.core.functions.stored import content_of, newest_of
+from kvnode.core.state.demand import room_per_key
 from kvnode.core.state.local import Local
 from kvnode.core.state.memory import OUT_OF_MEMORY
 from kvnode.core.tasks.scheduler import Coroutine, Tasks
 from kvnode.core.transactions.copies import STALE_HEAD, UNWRITTEN
-from kvnode.core.transactions.evaluator import Batch, Evaluator, MoreKeys, refusal_of
+from kvnode.core.transactions.evaluator import Batch, Evaluator, MoreKeys, failure_of, refusal_of
 from kvnode.core.transactions.locking import EXPIRING
 from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.pending import Pending
 from kvnode.core.transactions.sizes import values_problem
+from kvnode.protocol import causes
 from kvnode.protocol.messages import Failed, Get, Got
 from kvnode.protocol.redis.kinds import HEAD_KINDS, PAGE
 from kvnode.protocol.redis.pages import digest_of_page
@@ -226,13 +229,34 @@ class Planner:
     def _fetch(
         self, keys: list[bytes], reads: Changes, timeout: Millis
     ) -> Coroutine[Failed | None]:
+        """Read keys of other nodes. Large values come only after the batch has memory for them."""
+        batch = self.batch
+        room = room_per_key(self._local, batch.holder, len(self.keys))
+        sizes: dict[bytes, int] = {}
+        failure = yield from self._fetch_within(keys, reads, timeout, room, sizes)
+        if failure or not sizes:
+            return failure
+        size = batch.input_bytes + sum(sizes.values())
+        first = self._members[0].request
+        if first.grouped and size > config.GROUP_BYTES_MAX:
+            return failure_of(over_budget(config.GROUP_BYTES_MAX))
+        if not self._evaluator.reserve(batch, min(size, first.bytes_max(self._local.settings))):
+            return OUT_OF_MEMORY
+        return (yield from self._fetch_within(list(sizes), reads, timeout, 0, {}))
+
+    def _fetch_within(
+        self, keys: list[bytes], reads: Changes, timeout: Millis, room: int, sizes: dict[bytes, int]
+    ) -> Coroutine[Failed | None]:
+        """Read the values of at most `room` bytes, and add the others to `sizes`. A key that was not asked
+        for any more is taken to be like the last of those.
+        """
         rids, ms = self._tasks.rids, max(1, int(timeout))
         copies, alone = self._evaluator.copies, len(self.keys) == 1
         # The read of a single key may validate it. Several are validated later, so one copy will do.
         # But no key should be locked for one that lacks a majority.
         strong = alone or any(map(self._local.peers.lags, self._local.routes.members))
         r, mode = (DEFAULT, STRONG) if strong else (1, EVENTUAL)
-        gets = [Get(rids.next(), key, r, mode, ms, follow=strong) for key in keys]
+        gets = [Get(rids.next(), key, r, mode, ms, follow=strong, room=room) for key in keys]
         failure = None
         for key, answer in zip(keys, (yield gets), strict=True):
             if isinstance(answer, Got) and alone:
@@ -241,6 +265,8 @@ class Planner:
                 version = newest_of(decode_record(answer.record)) if answer.record else UNWRITTEN
                 reads[key] = self._fetched[key] = copies.guess(key, version) or GONE
                 copies.remote.note({key: reads[key]})
+            elif answer.cause == causes.NEEDS_ROOM:
+                sizes[key] = answer.size
             else:
                 self.failed_keys |= {key}
                 failure = Failed.of(answer.failure)

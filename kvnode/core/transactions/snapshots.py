@@ -7,7 +7,9 @@ apart than the life of a ballot: a key may have come, gone and been reaped in be
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Collection, Hashable, Mapping, Sequence
+from itertools import accumulate
 
 from msgspec.structs import replace
 
@@ -17,6 +19,7 @@ from kvnode.core.functions.content import Problem, Refused, version_of
 from kvnode.core.functions.registry import Functions
 from kvnode.core.functions.replies import Replies, over_budget
 from kvnode.core.functions.stored import content_of, newest_of
+from kvnode.core.state.demand import room_per_key
 from kvnode.core.state.local import Local
 from kvnode.core.state.memory import OUT_OF_MEMORY
 from kvnode.core.tasks.scheduler import Coroutine, Tasks
@@ -54,10 +57,17 @@ class Snapshots:
         deadline: Millis,
         holder: Hashable = None,
         known: Reading | None = None,
+        *,
+        grouped: bool = False,
     ) -> None:
         """holder: for whom it takes memory, if its caller does not have that.
         known: the part of the first reading that is done.
+        grouped: whether its commands go in smaller groups if they are too large together.
         """
+        self._grouped = grouped
+        self._told: dict[bytes, int] = {}
+        """The sizes that owners have told in place of values. Those are asked for with memory reserved."""
+        self._has_sample = False
         self._known = known or {}
         self._last: Reading = {}
         """The last complete reading. The next one shares its records where they are equal."""
@@ -80,37 +90,78 @@ class Snapshots:
         local, memory = self._local, self._local.memory
         reading, self._known = self._known, {}
         self._eventual.clear()
-        ordered = [key for key in keys if key not in reading] if reading else list(keys)
-        reserved = memory.transactions.held.get(self._holder, 0)
-        step = max(1, len(keys) * memory.steps.capacity // max(reserved, memory.steps.capacity))
-        for start in range(0, len(keys), step):
-            began = local.now
-            if failure := (
-                yield from self._read_into(reading, ordered[start : start + step], follow)
-            ):
+        unread = [key for key in keys if key not in reading] if reading else list(keys)
+        while True:
+            began, room = local.now, room_per_key(local, self._holder, len(keys))
+            window = unread[: self._window(unread, len(keys), room)]
+            if failure := (yield from self._read_into(reading, window, room, follow)):
                 return failure
-            self.size = sum(map(len, reading.values()))
+            unread = [key for key in unread if key not in reading]
+            loaded = sum(map(len, reading.values()))
+            self.size = loaded + self._still_expected(unread, window, reading)
+            if self._grouped and self._told and self.size > config.GROUP_BYTES_MAX:
+                return failure_of(over_budget(config.GROUP_BYTES_MAX))
+            limit = local.settings.max_transaction_bytes
+            self.size = min(self.size, max(loaded, limit))
             is_large = self._holder is not None and self.size > memory.small
             if is_large and not memory.transactions.take(self._holder, self.size):
                 return OUT_OF_MEMORY
-            if step < len(keys) or self.size > memory.small:
+            if self.size > memory.small or self._holder in memory.transactions.held:
                 self._deadline += local.now - began
-                if self.size > (limit := local.settings.max_transaction_bytes):
+                if loaded > limit:
                     return failure_of(over_budget(limit))
+            if not unread:
+                break
         self._last = reading
         deadline = self._deadline if all(reading.values()) else self._absent_until
         return reading if local.now < deadline else CHANGING
 
+    def _window(self, unread: list[bytes], keys: int, room: int) -> int:
+        """How many keys are asked for at once: what fits the owners' pool `steps`.
+
+        Of many keys with unknown sizes a few come first, so a crowd begins to wait after little work.
+        """
+        memory = self._local.memory
+        capacity, reserved = memory.steps.capacity, memory.transactions.held.get(self._holder, 0)
+        is_first = not self._has_sample
+        self._has_sample = True
+        if is_first and room and not reserved and len(unread) > config.UNSAMPLED_KEYS_MAX:
+            return config.MEASURED_KEYS
+        if not self._told:
+            return max(1, keys * capacity // max(reserved, capacity))
+        sizes = accumulate(self._told.get(key, reserved // keys) for key in unread)
+        return max(1, bisect_right(list(sizes), capacity))
+
+    def _still_expected(self, unread: list[bytes], window: list[bytes], reading: Reading) -> int:
+        """The size of the unread values. Without a reservation, those that no owner has measured are taken
+        to be like the last window.
+        """
+        told = self._told
+        if not (told and unread):
+            return 0
+        usual = 0
+        if self._is_unreserved():
+            usual = sum([told.get(k) or len(reading.get(k, b"")) for k in window]) // len(window)
+        return sum([told.get(key, usual) for key in unread])
+
     def _read_into(
-        self, reading: Reading, keys: Collection[bytes], follow: bool
+        self, reading: Reading, keys: Collection[bytes], room: int, follow: bool
     ) -> Coroutine[Failed | None]:
-        """Once a key has been read, those that a busy node refuses are asked for again."""
+        """Once a key has been read, those that a busy node refuses are asked for again. A value beyond
+        `room` is not read, but its size is noted.
+        """
         while keys:
             left = max(1, int(self._deadline - self._local.now))
             asks = [Get(self._rids.next(), k, DEFAULT, STRONG, left, follow=follow) for k in keys]
+            if room:
+                asks = [ask if ask.key in self._told else replace(ask, room=room) for ask in asks]
             refused: dict[bytes, Failed] = {}
             for ask, answer in zip(asks, (yield asks), strict=True):
                 if isinstance(answer, Failed):
+                    if answer.cause == causes.NEEDS_ROOM:
+                        if answer.rid == ask.rid:  # otherwise it was not sent
+                            self._told[ask.key] = answer.size
+                        continue
                     if answer.cause == causes.NO_MEMORY and self._is_unreserved():
                         self.size = self._local.memory.transactions.capacity // 2
                         return OUT_OF_MEMORY  # its owners have found it large
@@ -123,7 +174,7 @@ class Snapshots:
                 reading[ask.key] = last if last == answer.record else answer.record
                 if answer.record and not answer.register:
                     self._eventual.add(ask.key)
-            self._has_begun |= bool(reading)
+            self._has_begun |= bool(reading or self._told)
             if refused:
                 if not self._may_ask_again(reading):
                     return next(iter(refused.values()))

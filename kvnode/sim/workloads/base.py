@@ -250,15 +250,21 @@ class Workload:
         """A random member that serves."""
         return node_for(self.world, self.rng.randrange(60))
 
-    def send(self, db: int, commands: Sequence[Words], then: Callable[[Any], object]) -> None:
-        """Send a Redis command to any node, or several as a transaction. `then` gets the reply."""
+    def send(
+        self,
+        db: int,
+        commands: Sequence[Words],
+        then: Callable[[Any], object],
+        node: NodeId | None = None,
+    ) -> None:
+        """Send a Redis command to this node or any, or several as a transaction. `then` gets the reply."""
 
         def on_reply(reply: object) -> None:
             self.pending -= 1
             then(reply)
 
         self.pending += 1
-        node = self.any_node()
+        node = node or self.any_node()
         if node is None:
             return on_reply(ErrorReply("CLUSTERDOWN no node serves"))
         wire = self.run.connect(node, db)

@@ -2,7 +2,12 @@
 
 Promises: they ask for no more scripts than one node can run in the time that a command may wait.
 
+A seed draws how many values there are, whether they share a hash tag, and whether the clients are spread
+over the nodes or ask one that has no copy of the first value.
+
     crowd_is_served   a reply is right or a clear refusal, and without faults it is right and in time
+    waits_at_entry    without faults, a node asks owners for no more values than it has memory for. The rest
+                      must wait at that node, because a get waits at an owner for seconds only
     counts_once       each script has counted once if it was answered, and at most once if nobody knows
     work_is_useful    without faults, most evaluations of a slow script are committed
 """
@@ -14,17 +19,22 @@ from functools import partial
 from typing import Any
 
 from kvnode import config
+from kvnode.core.state.memory import RequestId
+from kvnode.protocol.redis.databases import stored_key
+from kvnode.protocol.ring import partition_of
+from kvnode.protocol.types import Address, NodeId
 from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.redis import Words
 from kvnode.sim.workloads.base import RunContext, Workload, fate_of
 from kvnode.sim.workloads.shared.plan import SIZES_DATABASE
 from kvnode.sim.world.clock import Tenths, tenths
 
-VALUES = [b"crowd:%d" % number for number in range(4)]
-LIST, COUNTERS = b"crowd:list", (b"crowd:a", b"crowd:b")
+VALUE_COUNTS, PREFIXES = (4, 12, 30), (b"crowd", b"{crowd}")
+COUNTERS = b"crowd:a", b"crowd:b"
 COUNT = b"redis.call('INCR', KEYS[1]) return redis.call('INCR', KEYS[2])"
 VALUE_BYTES = 3_000
 BACKLOG_MS, WORKER_ROUNDS = 5_000, 2
+WATCH_MS = 20
 OTHER_SCRIPT_MS = 20
 """The most that a script of another client takes. With the backlog, a hundred of them fit a command's wait."""
 
@@ -45,9 +55,13 @@ class Crowd(Workload):
         if not case.crowd:
             return
         run.lua.script_takes = self._charge
-        pairs = [word for key in VALUES for word in (key, self._value())]
+        prefix = rng.choice(PREFIXES)
+        self._values = [b"%s:%d" % (prefix, number) for number in range(rng.choice(VALUE_COUNTS))]
+        self._list = prefix + b":list"
+        self._asks_one = rng.random() < 0.5
+        pairs = [word for key in self._values for word in (key, self._value())]
         self.after(0, self._send, (b"MSET", *pairs))
-        self.after(0, self._send, (b"RPUSH", LIST, self._value(), self._value()))
+        self.after(0, self._send, (b"RPUSH", self._list, self._value(), self._value()))
         begins = rng.randrange(case.lasts_ms // 2)
         workers = min(case.crowd // 2, BACKLOG_MS // max(1, case.script_ms))
         for _ in range(workers):
@@ -55,6 +69,25 @@ class Crowd(Workload):
             self.after(begins + rng.randrange(50), self._send, script, WORKER_ROUNDS)
         for _ in range(case.crowd - workers):
             self.after(begins + rng.randrange(50), self._send, self._large_request())
+        if self._calm:
+            self.after(begins, self._watch_owners)
+
+    def _watch_owners(self) -> None:
+        """A budget's oldest holder may exceed it by all the values, and a hedge may ask for each again."""
+        allowed = self.case.request_memory_bytes // config.VALUE_COPIES
+        allowed += 2 * len(self._values) * VALUE_BYTES
+        queued = Counter[Address]()
+        for machine in self.world.nodes.values():
+            for waiter in machine.local.memory.steps.waiting:
+                if isinstance(waiter.holder, RequestId):
+                    queued[waiter.holder.sender] += waiter.size
+        for node, size in queued.items():
+            if size > allowed:
+                text = (
+                    f"gets of {node!r} for {size} bytes wait at owners; it has memory for {allowed}"
+                )
+                return self.fail("waits_at_entry", b"crowd", text)
+        return self.after(WATCH_MS, self._watch_owners) if self.pending else None
 
     def _charge(self, source: bytes) -> Tenths:
         self._evaluations += source == COUNT
@@ -66,20 +99,28 @@ class Crowd(Workload):
         return self.rng.randbytes(1) * VALUE_BYTES
 
     def _large_request(self) -> Words:
-        a, b, c = self.rng.sample(VALUES, 3)
+        a, b, c = self.rng.sample(self._values, 3)
         choices: list[Words] = [
             (b"MGET", a, b, c),
             (b"GET", a),
-            (b"LRANGE", LIST, b"0", b"-1"),
+            (b"EXISTS", *self._values),
+            (b"LRANGE", self._list, b"0", b"-1"),
             (b"SET", a, self._value()),
             (b"COPY", a, b, b"REPLACE"),
         ]
-        return self.rng.choices(choices, (8, 8, 8, 1, 1))[0]
+        return self.rng.choices(choices, (8, 8, 8, 8, 1, 1))[0]
 
     def _send(self, words: Words, rounds: int = 1) -> None:
-        self.send(
-            SIZES_DATABASE, [words], partial(self._on_reply, words, rounds, self.world.now_ms)
-        )
+        on_reply = partial(self._on_reply, words, rounds, self.world.now_ms)
+        node = self._node_without_copy() if self._asks_one and words[0] != b"EVAL" else None
+        self.send(SIZES_DATABASE, [words], on_reply, node)
+
+    def _node_without_copy(self) -> NodeId | None:
+        """A member that serves and does not own the first value, if there is one."""
+        ring = self.world.ring
+        owners = ring.owner_ids(partition_of(stored_key(SIZES_DATABASE, self._values[0]), ring.q))
+        others = [member.id for member in ring.members if member.id not in owners]
+        return next(filter(self.world.serves, others), None)
 
     def _on_reply(self, words: Words, rounds: int, sent_ms: float, reply: Any) -> None:
         name, fate, waited_ms = words[0], fate_of(reply), self.world.now_ms - sent_ms

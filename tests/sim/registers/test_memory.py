@@ -4,7 +4,10 @@ import pytest
 
 from kvnode import config
 from kvnode.config import Settings
+from kvnode.core.state.demand import stored_bytes
+from kvnode.protocol import causes
 from kvnode.protocol.messages import Error
+from kvnode.protocol.ring import partition_of
 from tests.harness.sim.doors import Client, ask, started
 
 BUDGET, VALUE = 2 << 20, b"x" * 8_000
@@ -124,3 +127,97 @@ def test_such_a_script_does_not_answer_from_its_guesses():
     ask(world, "n1", READ_ALL)
     ask(world, "n2", *[f"APPEND {key} y" for key in KEYS.split()])
     assert ask(world, "n1", READ_ALL) == [VALUE + b"y"] * 12
+
+
+TAGGED = [f"{{user}}:{number}" for number in range(30)]
+
+
+def without_copies(values=TAGGED):
+    """Five nodes with large values of one hash tag, a node that owns none of them, and an owner."""
+    world = started(nodes=5, settings=Settings(request_memory_bytes=BUDGET))
+    owners = world.ring.owner_ids(partition_of(b"{user}", world.ring.q))
+    for key in values:
+        ask(world, owners[0], f"SET {key} {VALUE.decode()}")
+    world.run(100)
+    return world, min(set(world.names) - set(owners)), owners[0]
+
+
+def waiters(world, pool):
+    return {name: len(getattr(world.node(name).local.memory, pool).waiting) for name in world.names}
+
+
+FOREIGN = {
+    "GET {user}:0": VALUE,
+    "MGET {user}:0 {user}:1": [VALUE] * 2,
+    f"EXISTS {' '.join(TAGGED)}": 30,
+    f"EXISTS {' '.join(f'{{user}}:none:{number}' for number in range(600))} {{user}}:0": 1,
+    f"""EVAL "return #redis.call('mget', unpack(KEYS))" 33 a b c {" ".join(TAGGED)}""": 33,
+}
+
+
+@pytest.mark.parametrize("line", FOREIGN, ids=lambda line: line[:20])
+def test_a_node_without_copies_gets_no_large_value_before_it_has_memory_for_it(line):
+    world, stranger, owner = without_copies()
+    ask(world, owner, "MSET {user}:a 1 {user}:b 2")
+    memory = world.node(stranger).local.memory
+    memory.unread = BUDGET
+    replies = Client(world, stranger).send(line)
+    for _ in range(100):
+        world.run(1)
+        assert not any(each.local.memory.steps.held for each in world.nodes.values())
+    world.run(3_000)
+    assert not replies and memory.counts()["memory_waiters"] == 1
+    assert ask(world, stranger, "GET {user}:a") == b"1"
+    assert ask(world, stranger, "MGET {user}:a {user}:b") == [b"1", b"2"]
+
+    memory.unread = 0
+
+    world.run_until(lambda: replies)
+    assert replies == [FOREIGN[line]]
+
+
+def test_a_crowd_of_reads_waits_at_the_node_without_copies_and_not_at_the_owners():
+    world, stranger, _ = without_copies()
+    lines = [*FOREIGN][:3] * 20
+    sent = [(line, Client(world, stranger).send(line)) for line in lines]
+    while not all(replies for _, replies in sent):
+        world.run(1)
+        assert max(waiters(world, "steps").values()) < 20
+    assert [line for line, replies in sent if replies != [FOREIGN[line]]] == []
+    world.run(200)
+    assert not any(each.local.memory.used for each in world.nodes.values())
+
+
+@pytest.mark.parametrize(("name", "reply"), [("GET", VALUE), ("GETDEL", VALUE)], ids=["r", "w"])
+def test_a_pipeline_of_foreign_keys_that_are_too_large_together_goes_in_parts(
+    monkeypatch, name, reply
+):
+    monkeypatch.setattr(config, "GROUP_BYTES_MAX", 5 * len(VALUE))
+    world, stranger, _ = without_copies()
+    commands, replies = [(name.encode(), key.encode()) for key in TAGGED], []
+    world.node(stranger).door.connect().send(commands, replies.append, whole=True)
+    while len(replies) < len(TAGGED):
+        world.run(1)
+        assert world.node(stranger).local.memory.transactions.used < 10 * len(VALUE)
+    assert replies == [reply] * len(TAGGED)
+
+
+def test_a_native_get_of_a_foreign_value_is_refused_within_its_timeout():
+    world, stranger, _ = without_copies(TAGGED[:1])
+    world.node(stranger).local.memory.unread = BUDGET
+    failed = world.wait(world.get(TAGGED[0], stranger, mode="strong")).failed
+    assert failed.cause == causes.NO_MEMORY
+
+
+def test_an_owner_loads_a_large_value_once_to_measure_it_for_a_crowd(monkeypatch):
+    world, _ = filled()
+    local = world.node("n1").local
+    world.run(config.MEASURED_MS)
+    loaded, load = [], local.store.registers_of
+    monkeypatch.setattr(local.store, "registers_of", lambda keys: loaded.extend(keys) or load(keys))
+    sizes = {stored_bytes(local, [b"k0"]) for _ in range(50)}
+    assert loaded == [b"k0"] and len(sizes) == 1 and min(sizes) > len(VALUE)
+
+    ask(world, "n2", "SET k0 small")
+    world.run(config.MEASURED_MS)
+    assert stored_bytes(local, [b"k0"]) < local.memory.small
