@@ -214,6 +214,7 @@ class SimTools:
         self, world: World, entries: list[BackupEntry], *, overwrite: bool
     ) -> dict[bytes, bool | None]:
         with closing(KeyMerge(SimClient(world), None, b"", overwrite=overwrite)) as target:
+            target.keep_pages(entries)
             batch = list(filter(target.selects, entries))
             try:
                 results = target.write(batch, repeated=False) if batch else {}

@@ -17,7 +17,7 @@ from traceback import walk_tb
 from msgspec.structs import replace
 
 from kvnode.config import Settings
-from kvnode.sim.cases import calm, variations
+from kvnode.sim.cases import variations
 from kvnode.sim.cases.case import GROUPS, NATIVE, Case
 from kvnode.sim.cases.limits import in_force, tiny_limits
 from kvnode.sim.cases.report import CaseReport
@@ -114,7 +114,7 @@ def _report(run: RunContext, *unjudged: str) -> CaseReport:
     for workload in run.workloads:
         run.outcomes.update(workload.replies)
         if case.calm:
-            run.violations += calm.failed_commands(workload.replies)
+            run.violations += workload.failures()
     return CaseReport(
         seed=case.seed,
         judgement=combined([Judgement(violations=run.violations, unjudged=[*unjudged]), *parts]),

@@ -5,6 +5,7 @@ profiles.py    calm, rough and hostile: draws the faults of a seed
 variations.py  idle and leaving clients, numbers of copies, early reaping: what else a seed varies
 limits.py      tiny size limits, and scaled bounds of work
 calm.py        the stricter claims on a run in which nothing breaks
+tableerrors.py  the same for the errors of DynamoDB clients
 scenario.py    a case that somebody wrote down (TOML)
 report.py      how a run has ended
 breaker.py     the kinds of faults, and how each is injected

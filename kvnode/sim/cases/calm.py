@@ -7,7 +7,8 @@ report. Never: judges a request that has asked for fewer replicas than the defau
     reads_are_fresh  no read shows a value that a later write or delete, acknowledged before, replaces
 
 Redis and DynamoDB clients have the second claim from their own checkers, in every run.
-A cluster that is being restored refuses clients on purpose.
+`tableerrors.py` has the first claim for DynamoDB clients. A cluster that is being restored refuses
+clients on purpose, so the checker of shared keys leaves out the requests that overlap the restore.
 """
 
 from __future__ import annotations
@@ -28,11 +29,6 @@ CALM_OUTCOMES = {
     "answered": "a Redis command has its result",
     "watched": "a watched key has changed",
     "over_limit": "it is beyond one of the seed's tiny limits",
-    "ok": "a DynamoDB call has its result",
-    "retries": "its SDK has sent it again; only the last attempt counts",
-    "stale": "it has read one copy",
-    "Validation": "it has queried an index that is not ready",
-    "TransactionCanceled": "its condition has failed, or it has met another transaction",
 }
 
 
@@ -53,7 +49,7 @@ def is_excused(call: Call) -> bool:
         return True
     if isinstance(put, Put) and put.context and failed.cause == causes.KEY_CHANGED:
         return not put.condition
-    return failed.cause in (causes.CLIENT_CLOSED, causes.RESTORE_UNFINISHED)
+    return failed.cause == causes.CLIENT_CLOSED
 
 
 def is_overtaken(call: Call, calls: Iterable[Call]) -> bool:
@@ -77,7 +73,7 @@ def is_overtaken(call: Call, calls: Iterable[Call]) -> bool:
 
 
 def failed_commands(outcomes: Mapping[str, int]) -> Iterator[Violation]:
-    """`nothing_fails` for Redis and DynamoDB clients, by the counts of their outcomes."""
+    """`nothing_fails` for Redis clients, by the counts of their outcomes."""
     for outcome, count in outcomes.items():
         if count and outcome not in CALM_OUTCOMES:
             yield Violation("nothing_fails", b"", f"{count} requests ended with {outcome}")

@@ -14,5 +14,6 @@ transactions.py a small Redis of several keys, and transactions as their clients
 notifications.py  subscribers and waiters
 jobs.py         the elements of large collections; `pages.py` their stored pages
 groups.py       a consumer group delivers each entry, and only once as new
+lifetimes.py    a key that is deleted again and again loses nothing else, and nothing returns
 refusals.py     a request beyond a size limit changes nothing
 """

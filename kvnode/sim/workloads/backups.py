@@ -35,7 +35,7 @@ READS = (1, EVENTUAL), (DEFAULT, EVENTUAL), (DEFAULT, QUORUM), (DEFAULT, STRONG)
 AGAIN_MS, RESTORES_WITHIN_MS = 300, 180_000
 
 
-def back_up(run: RunContext) -> None:
+def back_up(run: RunContext) -> TimedBackup | None:
     """Try to take a backup."""
     end = run.meetings.begin(Feature.BACKUP, [key for each in run.workloads for key in each.keys])
     backup = run.tools.backup(run.world)
@@ -43,6 +43,7 @@ def back_up(run: RunContext) -> None:
     run.outcomes["backups" if backup else "backups_failed"] += 1
     if backup:
         run.backups.append(backup)
+    return backup
 
 
 class BackupOperator(Workload):
@@ -57,7 +58,9 @@ class BackupOperator(Workload):
             wait_ms = millis(START - self.world.timeline.now) + op.at_ms
             if op.condition == Act.BACKUP and wait_ms >= 0:
                 self.world.run(wait_ms)
-                back_up(self.run)
+                if backup := back_up(self.run):
+                    for workload in self.run.workloads:
+                        workload.after_backup(backup)
             elif op.condition == Act.MERGE and self.run.backups:
                 self.world.run(max(0, wait_ms))
                 self._merge(op)

@@ -8,7 +8,7 @@ commands is handed in as `Tools` (`kvctl/scenarios/tools.py`).
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable, Generator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar, Protocol, TypeVar
 
@@ -19,6 +19,7 @@ from kvnode.core.functions.paged.reader import DAMAGED
 from kvnode.protocol.backup.restores import BackupEntry
 from kvnode.protocol.messages import Get, Put
 from kvnode.protocol.types import NodeId
+from kvnode.sim.cases.calm import failed_commands
 from kvnode.sim.cases.case import SHARED, Case, Load, PlannedOp
 from kvnode.sim.cases.profiles import PROFILES
 from kvnode.sim.judge.check import Judgement, Violation
@@ -155,7 +156,7 @@ class Workload:
         self.pending = 0
         """Actions that are planned or under way."""
         self.replies: Counter[str] = Counter()
-        """Outcome -> how many requests had it. A calm run allows only `CALM_OUTCOMES`."""
+        """Outcome -> how many requests had it."""
         self.keys: list[bytes] = []
         """Its own stored keys, which meet backups and restores."""
         self.watched_key = b""
@@ -185,6 +186,9 @@ class Workload:
     def operate(self) -> None:
         """Act as an operator does, who waits for each step while time passes."""
 
+    def after_backup(self, backup: TimedBackup) -> None:
+        """A planned backup was taken. Time may pass, as in `operate`."""
+
     def stop(self) -> None:
         """The planned time of the stage is over."""
 
@@ -206,6 +210,10 @@ class Workload:
     def judgement(self) -> Judgement:
         """The verdict on its history, also if the run was broken off. No time may pass."""
         return Judgement()
+
+    def failures(self) -> Iterator[Violation]:
+        """The failed requests that a calm run does not allow. By default it goes by `replies`."""
+        return failed_commands(self.replies)
 
     # ---- for subclasses --------------------------------------------------------------------
 

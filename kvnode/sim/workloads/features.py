@@ -38,6 +38,9 @@ class Feature(StrEnum):
     CONDITION = "compare-and-set"
     COMMAND = "read-modify-write"
     CONSUMER_GROUP = "consumer-group"
+    LARGE_COLLECTION = "large-collection"
+    CACHE = "cache"
+    BLOCKING_POP = "blocking-pop"
 
 
 ORDER = list(Feature)
@@ -52,21 +55,17 @@ def _apart(feature: Feature, others: str, reason: str) -> dict[str, str]:
     return {pair_name(feature, Feature(other)): reason for other in others.split()}
 
 
-ON_STRINGS = "no-mode convert causal-context compare-and-set read-modify-write"
 APART = {
     **_apart(Feature.BACKUP, "restore", "a node refuses a backup while it restores one"),
     **_apart(Feature.MERGE, "backup restore", "the simulated operator does one after the other"),
     **_apart(
         Feature.TABLE,
-        f"{ON_STRINGS} transaction script expiry flush merge consumer-group",
+        "no-mode convert causal-context compare-and-set read-modify-write transaction script "
+        "expiry flush merge consumer-group large-collection cache blocking-pop",
         "only the DynamoDB port writes the keys of tables",
     ),
-    **_apart(Feature.CONSUMER_GROUP, ON_STRINGS, "the other is simulated on strings, not streams"),
-    **_apart(
-        Feature.CONSUMER_GROUP,
-        "expiry flush merge",
-        "the checker of groups cannot tell a stream that was deleted or replaced from a lost one",
-    ),
+    **_apart(Feature.CONSUMER_GROUP, "blocking-pop", "a group needs a stream, which has no pop"),
+    **_apart(Feature.CONSUMER_GROUP, "cache", "a cache refuses streams"),
 }
 """The pairs that do not meet, and why."""
 

@@ -174,12 +174,12 @@ class JobClients(Workload):
         for problem in await_collection(self.world):
             self.fail("pages_are_sound", b"jobs", problem)
         if run.restored:
-            saved = _places_in(_contents_of(run.restored))
+            saved = _places_in(contents_of(run.restored))
             if last != saved and not run.was_flushed(DATABASE):
                 self.fail("no_lost_element", b"jobs", f"{saved} came back as {last}")
             return
         for backup in run.backups:
-            contents = _contents_of(backup)
+            contents = contents_of(backup)
             if problems := page_problems(contents, collected=False):
                 self.fail("pages_are_sound", b"jobs", f"in a backup, {'; '.join(problems)}")
             else:
@@ -207,15 +207,21 @@ def _places(replies: Any) -> JobPlaces:
     )
 
 
-def _contents_of(backup: TimedBackup) -> dict[bytes, Content]:
+def contents_of(backup: TimedBackup) -> dict[bytes, Content]:
+    """The registers of a backup, without their times to live."""
     registers = {entry.key: entry.register for entry in backup.entries if entry.register}
     return {key: Content(each.value, kind=kind_of(each.meta)) for key, each in registers.items()}
 
 
 def _places_in(contents: Mapping[bytes, Content]) -> JobPlaces:
-    steps: list[Step] = [(stored_key(DATABASE, r[1]), r[0], r[2:], ()) for r in READS]
+    return _places(read_from(contents, DATABASE, READS))
+
+
+def read_from(contents: Mapping[bytes, Content], db: int, reads: list[Words]) -> list[Any]:
+    """The replies that a cluster with these contents would give."""
+    steps: list[Step] = [(stored_key(db, r[1]), r[0], r[2:], ()) for r in reads]
     held = {step[0]: contents.get(step[0], GONE) for step in steps}
     job = ScriptJob(0, [steps], held, 0, config.PAIR_BYTES_CEILING)
     result = evaluate(FUNCTIONS, job, lambda key, _: contents[key].value)
     replies: Any = unpack_reply(result.replies[0])
-    return _places([getattr(reply, "items", reply) for reply in replies])
+    return [getattr(reply, "items", reply) for reply in replies]

@@ -8,13 +8,14 @@ A queue gets few pushes, timed to meet its waiters: a later push would hide a no
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any
 
 from kvnode import config
 from kvnode.protocol.notifications import NOTIFICATIONS_PROTOCOL
 from kvnode.protocol.types import NodeId
+from kvnode.sim.cases.case import PlannedFault
 from kvnode.sim.judge.check import Violation
 from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.notifications import (
@@ -42,6 +43,20 @@ HARMLESS = ("skew", "duplicate", "reorder")
 """Faults that are no reason to disconnect a subscriber."""
 HARMLESS_PAUSES_MS = 700
 """Nor are pauses that last no longer together."""
+NOTICED_MS = config.GRANT_PERIODS * config.RENEW_MS
+"""For so long after its end, an event may still disconnect a subscriber (docs/redis.md "Pub/sub")."""
+
+
+def explains_disconnect(faults: Iterable[PlannedFault], at_ms: float) -> bool:
+    """Whether faults that can silence a node are in force at this time of the plan, or just over."""
+    recent = [
+        fault
+        for fault in faults
+        if fault.kind not in HARMLESS and 0 <= at_ms - fault.at_ms <= fault.lasts_ms + NOTICED_MS
+    ]
+    if any(fault.kind != "pause" for fault in recent):
+        return True
+    return sum(fault.lasts_ms for fault in recent) > HARMLESS_PAUSES_MS
 
 
 class Listeners(Workload):
@@ -52,7 +67,7 @@ class Listeners(Workload):
 
     def __init__(self, run: RunContext) -> None:
         super().__init__(run)
-        world, case, rng = self.world, self.case, self.rng
+        case, rng = self.case, self.rng
         self._sent: dict[bytes, SentMessage] = {}
         self._publishers: dict[NodeId, tuple[int, GuestWire]] = {}
         self._subscribers: list[SubscriberHistory] = []
@@ -60,10 +75,12 @@ class Listeners(Workload):
         self._wires: list[GuestWire] = []
         self._unanswered = 0
         """Publishes and pushes under way. They may still write."""
+        self._unanswered_transactions = 0
+        """The publishes among them that are part of a transaction or a script."""
         self._ended = False
-        self._mixed_releases = any(
-            node.local.protocol < NOTIFICATIONS_PROTOCOL for node in world.nodes.values()
-        )
+        self._excused_until_ms = -1.0
+        """Until when something other than a planned fault may disconnect subscribers."""
+        self._watch_members()
         self._after(0, self._subscribe, case.seed, (b"SUBSCRIBE", CHANNEL))
         later = rng.randrange(case.lasts_ms)
         self._after(later, self._subscribe, self._place(), (b"PSUBSCRIBE", b"n?w*"))
@@ -109,18 +126,29 @@ class Listeners(Workload):
         return wire.send([command], on_reply)
 
     def _may_disconnect(self, node: NodeId) -> bool:
-        """Whether anything has happened for which a subscriber of this node may be sent away."""
-        case, now_ms = self.case, millis(self.world.timeline.now - START)
-        faults = [f for f in case.faults if f.at_ms <= now_ms and f.kind not in HARMLESS]
+        """Whether something has just happened for which a subscriber of this node may be sent away."""
+        case, now_ms = self.case, self._now_ms
+        faults = [fault for fault in case.faults if fault.at_ms < case.restore_stage_ms]
         return (
-            self._mixed_releases
+            explains_disconnect(faults, now_ms)
+            or now_ms <= self._excused_until_ms
             or self.world.ring.member(node) is None
-            or any(fault.kind != "pause" for fault in faults)
-            or sum(fault.lasts_ms for fault in faults) > HARMLESS_PAUSES_MS
-            or any(c.at_ms <= now_ms and c.kind == "replace" for c in case.changes)
-            or any(n.local.protocol < NOTIFICATIONS_PROTOCOL for n in self.world.nodes.values())
-            or any(m.transactional and m.fate is Fate.UNKNOWN for m in self._sent.values())
+            or self._unanswered_transactions > 0
         )
+
+    @property
+    def _now_ms(self) -> float:
+        return millis(self.world.timeline.now - START)
+
+    def _watch_members(self) -> None:
+        """Note what has no planned end: an early release, and a member that is down or to be replaced."""
+        world, now_ms = self.world, self._now_ms
+        replaced = [c.node for c in self.case.changes if c.kind == "replace" and c.at_ms <= now_ms]
+        for member in world.ring.members:
+            node = world.node(member.id)
+            if not node.up or node.local.protocol < NOTIFICATIONS_PROTOCOL or member.id in replaced:
+                self._excused_until_ms = now_ms + NOTICED_MS
+        self._after(STEP_MS, self._watch_members)
 
     def _publish(self) -> None:
         """Publish one or two messages, often at the newest member."""
@@ -147,11 +175,15 @@ class Listeners(Workload):
             if before:
                 wire.send(before, lambda _: None)
             self._unanswered += 1
+            self._unanswered_transactions += message.transactional
             wire.send([last], partial(self._on_published, message))
 
     def _on_published(self, message: SentMessage, reply: object) -> None:
         self._unanswered -= 1
+        self._unanswered_transactions -= message.transactional
         message.fate = fate_of(reply)
+        if message.transactional and message.fate is Fate.UNKNOWN:
+            self._excused_until_ms = self._now_ms + NOTICED_MS
 
     # ---- queues ----------------------------------------------------------------------------
 

@@ -11,6 +11,7 @@ from kvnode.sim.workloads.cache import CacheClients
 from kvnode.sim.workloads.crowd import Crowd
 from kvnode.sim.workloads.groups import GroupClients
 from kvnode.sim.workloads.jobs import JobClients
+from kvnode.sim.workloads.lifetimes import LifetimeClients
 from kvnode.sim.workloads.listeners import Listeners
 from kvnode.sim.workloads.native import NativeWorkload, RegisterWorkload
 from kvnode.sim.workloads.nemesis import Nemesis, TurnChecker
@@ -28,6 +29,7 @@ WORKLOADS: tuple[type[Workload], ...] = (
     GroupClients,
     SharedChecker,
     Listeners,
+    LifetimeClients,
     WatchClients,
     CacheClients,
     JobClients,

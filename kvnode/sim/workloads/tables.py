@@ -33,12 +33,13 @@ from kvnode.protocol.messages import Get
 from kvnode.protocol.redis.databases import STORED
 from kvnode.protocol.types import DEFAULT, STRONG, NodeId
 from kvnode.sim.cases.case import DYNAMODB, Case, Load, PlannedOp
+from kvnode.sim.cases.tableerrors import BALANCE_MIN, TableWrite, failed_table_calls
 from kvnode.sim.cases.variations import SHORT_BALLOTS
 from kvnode.sim.judge.check import Judgement, Violation
 from kvnode.sim.workloads.base import SIDE_RATE_MIN, RunContext, Workload
 from kvnode.sim.workloads.features import Feature
 from kvnode.sim.workloads.shared.plan import Act
-from kvnode.sim.world.clock import derive, tenths
+from kvnode.sim.world.clock import Tenths, derive, tenths
 from kvnode.sim.world.sdk import IN_DOUBT, RETRIED, SdkCall, SimSdk
 from kvnode.sim.world.world import NoProgress
 
@@ -151,8 +152,10 @@ class TableClients(Workload):
         timeout_ms = ENDS_WITHIN_MS if self.case.calm else TIMEOUT_MS
         self._sdk = SimSdk(world, attempts=5, timeout_ms=timeout_ms, one_id=self._one_id)
         self._tallies: list[SdkCall] = []
-        self._writes: dict[int, tuple[SdkCall, dict[str, int]]] = {}
-        """Number of a write -> its call, and what it adds to each item."""
+        self._writes: dict[int, TableWrite] = {}
+        """By their numbers."""
+        self._ended_calls: list[SdkCall] = []
+        self._index_unready_at: Tenths = 0
         self._reads: list[tuple[SdkCall, Sequence[str]]] = []
         """Each with the items that it must show in their latest version."""
         self.pending = len(self.ops)
@@ -189,6 +192,7 @@ class TableClients(Workload):
 
     def _ended(self, call: SdkCall) -> None:
         self.pending -= 1
+        self._ended_calls.append(call)
         self.replies[call.error.removesuffix("Exception") or "ok"] += 1
         self.replies["retries"] += len(call.errors) - 1
 
@@ -208,14 +212,12 @@ class TableClients(Workload):
         if act == "add":
             update = _update("counter", 1, op.number, colour if rng.randrange(3) == 0 else None)
             sent = call("UpdateItem", update | {"ReturnValues": "ALL_NEW"})
-            self._writes[op.number] = sent, {"counter": 1}
+            self._writes[op.number] = TableWrite(sent, {"counter": 1})
         elif act == "transfer":
             amounts = {source: -(amount := rng.randint(1, 5)), target: amount}
             updates = [{"Update": _update(*each, op.number, colour)} for each in amounts.items()]
-            self._writes[op.number] = (
-                call("TransactWriteItems", {"TransactItems": updates}),
-                amounts,
-            )
+            sent = call("TransactWriteItems", {"TransactItems": updates})
+            self._writes[op.number] = TableWrite(sent, amounts)
         elif act == "note":
             put, gone = (_key("note", place) for place in rng.sample(range(12), 2))
             both = [
@@ -230,6 +232,8 @@ class TableClients(Workload):
             self.world.node(rng.choice(self.world.names)).tables.copies.lag_ms = 300
             call("DescribeTable", TABLE)
         elif act == "query" and rng.randrange(3) == 0:
+            if not self._is_index_ready():
+                self._index_unready_at = self.world.timeline.now
             self._reads.append(
                 (call("Query", _query("colour", colour) | {"IndexName": "byColour"}), ())
             )
@@ -242,6 +246,15 @@ class TableClients(Workload):
             self._reads.append(
                 (call(operation, parameters | strong), [name] * strong["ConsistentRead"])
             )
+
+    def _is_index_ready(self) -> bool:
+        """Whether each owner of the table's description has the index as active."""
+        for owner in self.world.owners(TABLE_KEY):
+            register = self.world.disk(owner).kept_registers.get(TABLE_KEY)
+            table = register and value_in(register)
+            if not (table and any(index.active for index in unpack_table(table).schema.indexes)):
+                return False
+        return True
 
     # ---- the end ---------------------------------------------------------------------------
 
@@ -357,6 +370,11 @@ class TableClients(Workload):
             if missed.intersection(latest) and not (call.error or "LastEvaluatedKey" in call.reply):
                 yield "no_lost_write", call
 
+    def failures(self) -> Iterator[Violation]:
+        writes = [write for write in self._writes.values() if write.call.ended]
+        for call in failed_table_calls(self._ended_calls, writes, self._index_unready_at):
+            yield Violation("nothing_fails", TABLE_KEY, str(call))
+
     def judgement(self) -> Judgement:
         writes = [call for call, _ in self._writes.values() if call.ended]
         acknowledged, unknown = sum(map(_is_acknowledged, writes)), sum(map(_is_open, writes))
@@ -396,8 +414,12 @@ def _wrong_tally(calls: Sequence[SdkCall], tally: int) -> Iterator[str]:
 
 
 def _update(name: str, amount: int, number: int, colour: Attributes | None) -> dict[str, Any]:
-    """An update that adds to an item, unless that would take it below -4."""
-    values = {":n": {"N": str(amount)}, ":needed": {"N": str(-4 - amount)}, ":none": {"L": []}}
+    """An update that adds to an item, unless that would take it below `BALANCE_MIN`."""
+    values = {
+        ":n": {"N": str(amount)},
+        ":needed": {"N": str(BALANCE_MIN - amount)},
+        ":none": {"L": []},
+    }
     text = "ADD n :n SET #log = list_append(if_not_exists(#log, :none), :number)"
     return TABLE | {
         "Key": _key(name),

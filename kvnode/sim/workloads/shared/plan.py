@@ -30,7 +30,8 @@ from kvnode.sim.world.world import ring_of
 
 CACHE_DATABASE = config.DATABASES - 3
 SIZES_DATABASE = config.DATABASES - 4
-"""Those of `cache.py` and `sizes.py`, and of no group."""
+LIFETIMES_DATABASE = config.DATABASES - 6
+"""Those of `cache.py`, `sizes.py` and `lifetimes.py`, and of no group."""
 DURABLE_NUMBER = 1_000_000 * config.DATABASES
 DURABLE = b"g%d" % DURABLE_NUMBER
 """A group of strong keys in database 0, which is used all through the first stage."""
@@ -75,7 +76,12 @@ class Act(StrEnum):
 def database_of(group: bytes) -> int:
     """The database of a group."""
     db = int(group[1:]) % config.DATABASES
-    return 0 if db in (CACHE_DATABASE, SIZES_DATABASE) else db
+    return 0 if db in (CACHE_DATABASE, SIZES_DATABASE, LIFETIMES_DATABASE) else db
+
+
+def has_right_clocks(case: Case) -> bool:
+    """Whether no clock is ever further off than nodes tolerate."""
+    return all(abs(fault.amount) <= SKEW_MS for fault in case.faults if fault.kind == "skew")
 
 
 def stored_keys(groups: Iterable[bytes]) -> list[bytes]:

@@ -49,7 +49,7 @@ from kvnode.sim.workloads.history import (
 )
 from kvnode.sim.workloads.packets import keys_of
 from kvnode.sim.workloads.shared.clients import SCRIPT
-from kvnode.sim.workloads.shared.plan import SKEW_MS, database_of
+from kvnode.sim.workloads.shared.plan import SKEW_MS, database_of, has_right_clocks
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.clock import START, WALL, Tenths, tenths
 
@@ -73,9 +73,7 @@ class GroupVerdict:
         self._strays = strays
         self._record = run.records[group]
         self._transactions = run.packets.histories.get(group, [])
-        self._right_clocks = all(
-            abs(f.amount) <= SKEW_MS for f in run.case.faults if f.kind == "skew"
-        )
+        self._right_clocks = has_right_clocks(run.case)
         self._keys = keys_of(group)
         restored = self._entries(self._run.restored)
         self._eventual_from = {key: 0 for key, entry in restored.items() if entry.siblings}
@@ -243,7 +241,9 @@ class GroupVerdict:
                 (v.value, restored.began, None) for v in entry.siblings if not v.expires_at
             ]
         for value, began, call in acknowledged:
-            later = [c for c in writes if c is not call and (_is_unsure(c) or c.ended >= began)]
+            later = any(
+                c is not call and c.ended + _lingers(_is_unsure(c)) >= began for c in writes
+            )
             flushed = any(flush.ended >= began for flush in self._record.flushes)
             if value is None or later or flushed or self._is_converted(key, value):
                 continue
