@@ -42,6 +42,7 @@ FOR_PROTOCOLS = tuple(
         "values",
         "metering.counts",
         "state.local",
+        "state.demand",
         "state.dispatch",
         "state.memory",
         "state.outbox",

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from random import Random
 
 from bench.faults.workloads import CREATE_TABLE, KEYS, Request, Waits, Workload
 from kvctl.client import requests
@@ -12,17 +11,12 @@ from kvctl.client.call import Call
 from kvctl.client.errors import KvError
 from kvctl.client.session import Session
 from kvctl.scenarios.sessions import SimPump
-from kvnode.core.functions.content import OK
-from kvnode.fronts.common.desk import Desk
-from kvnode.fronts.dynamodb.connection import HttpConnection, HttpDesk, HttpDoor
-from kvnode.fronts.memcached.connection import MemcachedConnection
-from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.shell.lua.interpreter import Interpreter
 from kvnode.sim.world.clients import Ask
 from kvnode.sim.world.clock import tenths
-from kvnode.sim.world.door import GUEST, GuestWire
 from kvnode.sim.world.lua import SimLua
 from kvnode.sim.world.timeline import Act
+from kvnode.sim.world.wires import GuestWire
 from kvnode.sim.world.world import World
 
 HOP, SYNC = tenths(0.1), tenths(0.5)
@@ -73,9 +67,13 @@ class PortClient:
     def __call__(self, number: int, done: Done) -> None:
         """Send one request."""
         request = self._workload(number, self._last)
-        wire = self._idle.pop() if self._idle else self._connect(request.protocol)
+        wire = (
+            self._idle.pop()
+            if self._idle
+            else self._node.door.connect_to(request.protocol, RawWire)
+        )
         wire.received = partial(self._on_bytes, wire, request, bytearray(), done)
-        wire._write(request.data)
+        wire.write(request.data)
 
     def _on_bytes(
         self, wire: RawWire, request: Request, reply: bytearray, done: Done, data: bytes
@@ -86,19 +84,6 @@ class PortClient:
             self._last = bytes(reply)
             self._idle.append(wire)
             done(failure)
-
-    def _connect(self, protocol: str) -> RawWire:
-        door, number = self._node.door, self._world.clients.next_number()
-        name, rng = GUEST + b"raw%d" % number, Random(number)
-        desk: Desk
-        if protocol == "dynamodb":
-            desk = HttpDesk(HttpConnection(number, HttpDoor(b"n")), rng, lambda *_: OK)
-        else:
-            kind = RedisConnection if protocol == "redis" else MemcachedConnection
-            desk = Desk(kind(number), rng, lambda *_: OK)
-        wire = RawWire(self._world.timeline, rng, partial(door._arrive, name))
-        door._admit(name, desk, wire)
-        return wire
 
 
 def python_client(world: World, make: Native, *rack: str) -> Client:

@@ -129,6 +129,14 @@ BARRIER_QUIET_MS, BARRIER_MS_MAX = 50, 2_000
 """The error of a refused read is withheld until its client has sent nothing for the first time, and at
 most for the second. What arrives until then was sent without knowing of it."""
 
+HIDES_CLOSE_BYTES, READ_AHEAD_BYTES_MAX = 16 * 1024, 12 * 1024 * 1024
+"""A socket with the first number of unread bytes may be full, so that the client's close cannot arrive. The
+second is more than the buffers of both ends hold, at the default settings of Linux."""
+
+ABANDONED_WRITE_MS = 15_000
+"""After its client has closed, a write takes effect within this time or never: `FRONT_TIMEOUT_MS` in the port
+and for memory, and `QUEUE_MS_MAX` in the commit queue. Each command before it adds `FRONT_TIMEOUT_MS`."""
+
 PATTERNS_KEPT = 64
 """Glob patterns that stay parsed, so that a scan parses its own once."""
 

@@ -8,6 +8,7 @@ Each protocol is one package. It imports no other one, and of the core only `fun
 
     protocols.py   the functions, roles and services of all of them, for the core and the guard
     common/        connections, pipelines, and their messages to the node. Read this first
+    ports/         when connections are read, slowed and closed, for all three protocols
     redis/         RESP, commands, their functions, scripts
     memcached/     the text, meta and binary protocols, and their functions
     dynamodb/      HTTP, signatures, expressions, operations, the catalog, jobs

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from kvnode.auth.roles import DYNAMODB, MEMCACHED, REDIS, Action, Role
 from kvnode.core.functions.registry import Functions
+from kvnode.fronts.common.desk import Desk
+from kvnode.fronts.dynamodb.connection import HttpDesk
 from kvnode.fronts.dynamodb.items import change as dynamodb_functions
 from kvnode.fronts.dynamodb.operations import OPERATIONS
 from kvnode.fronts.dynamodb.service import TableService
@@ -20,6 +22,8 @@ FUNCTIONS = Functions(
     redis_functions.DECLARED, memcached_functions.DECLARED, dynamodb_functions.DECLARED
 )
 SERVICES = (TableService,)
+DESKS: dict[str, type[Desk]] = {"redis": Desk, "memcached": Desk, "dynamodb": HttpDesk}
+"""By the protocol of a port."""
 COMMAND_ROLES: dict[Action, Role] = {
     **{(REDIS, name): role for name, role in redis_roles.COMMAND_ROLES.items()},
     **{(MEMCACHED, name): role for name, role in memcached_roles.COMMAND_ROLES.items()},

@@ -5,11 +5,8 @@ loop.py        one thread: reads messages, takes a turn, sends, commits, acknowl
 transport.py   frames over ZeroMQ. `sharing.py` and `unread.py` keep greedy and deaf clients in bounds
 strangers.py   other nodes that answer at the addresses of members
 lua/           the child process that runs scripts
-doors.py       sockets for clients of Redis and memcached
-guests.py      the state of a door, and of a connection to it
+doors.py       sockets for clients of Redis, memcached and DynamoDB; `fronts/ports` decides about them
 closing.py     how such a connection ends without losing replies
-inputs.py      the memory for what those connections have sent
-fanout.py      unread messages, which subscribers share
 descriptors.py the open files that clients leave to everything else
 security.py    the keys of a node that has some: its files, their reload, who is let in
 store.py       what a storage engine promises

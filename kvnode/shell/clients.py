@@ -10,9 +10,9 @@ from typing import Any
 
 from kvnode import config
 from kvnode.core.metering.instruments import ClientDirectory
+from kvnode.fronts.ports.clients import PortClient
 from kvnode.protocol.activity import ClientLabel
 from kvnode.shell.doors import Doors
-from kvnode.shell.guests import Guest
 from kvnode.shell.transport import Transport
 
 CLOSED = ClientLabel("closed"), 0
@@ -38,8 +38,7 @@ class ConnectedClients(ClientDirectory):
 
     def has_left(self, client: Any, rid: int) -> bool:
         """Whether the client of a protocol port has closed its side before a request was answered."""
-        sender = self._doors.sender(client, rid) if self._doors is not None else None
-        return sender is None or sender.ended
+        return self._doors is None or self._doors.has_left(client, rid)
 
     def collect(self) -> None:
         """Add what the connections have counted to their ports."""
@@ -52,13 +51,13 @@ class ConnectedClients(ClientDirectory):
             if line.sent and line.is_open:
                 yield line.sender[0]
         if self._doors is not None:
-            yield from map(label_of, self._doors.guests.values())
+            yield from map(label_of, self._doors.clients.values())
 
 
-def label_of(guest: Guest) -> ClientLabel:
+def label_of(guest: PortClient) -> ClientLabel:
     """Who is at the other end of a connection to a protocol port."""
     connection = guest.desk.connection
     name = connection.name or connection.library.get(b"lib-name", b"")
     login = getattr(connection, "login", None)
     user = login.identity.name if login is not None and login.identity is not None else ""
-    return ClientLabel(guest.door.protocol, guest.peer[0], name[: config.CLIENT_NAME_BYTES], user)
+    return ClientLabel(guest.port.protocol, guest.peer[0], name[: config.CLIENT_NAME_BYTES], user)

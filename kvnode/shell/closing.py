@@ -12,6 +12,7 @@ import fcntl
 import os
 import select
 import socket
+import sys
 import termios
 from contextlib import suppress
 
@@ -24,18 +25,17 @@ DISCARD_BYTES = 1024 * 1024
 
 def has_hung_up(connection: socket.socket) -> bool:
     """Whether the client has closed its side, even if that is behind bytes that are not read yet."""
-    return _is_ready(connection, HANGUP)
-
-
-def has_input(connection: socket.socket) -> bool:
-    """Whether the client has sent anything that is not read yet."""
-    return _is_ready(connection, select.POLLIN)
-
-
-def _is_ready(connection: socket.socket, events: int) -> bool:
     poller = select.poll()
-    poller.register(connection, events)
+    poller.register(connection, HANGUP)
     return bool(poller.poll(0))
+
+
+def unread_bytes(connection: socket.socket) -> int:
+    """How many bytes have arrived from the client, and are not read yet."""
+    try:
+        return int.from_bytes(fcntl.ioctl(connection, termios.FIONREAD, bytes(4)), sys.byteorder)
+    except OSError:
+        return 0
 
 
 def _has_undelivered(connection: socket.socket) -> bool:

@@ -17,6 +17,7 @@ from kvnode.core.state.outbox import Turn
 from kvnode.fronts.common.asking import NOT_SURE, Ask
 from kvnode.fronts.common.databases import FLUSH_BEGINS
 from kvnode.fronts.dynamodb.destructive import describe_call, error_name
+from kvnode.fronts.ports.clients import address_text
 from kvnode.protocol import messages as m
 from kvnode.protocol.annotations import Annotate
 from kvnode.protocol.caches import budgets_in
@@ -26,7 +27,6 @@ from kvnode.protocol.requests import ReportDeletion
 from kvnode.protocol.types import Address, Millis
 from kvnode.shell.audit import AuditOutcome, AuditTrail
 from kvnode.shell.clients import CLOSED
-from kvnode.shell.guests import address_text
 
 DISCONNECTED = AuditOutcome("aborted when its connection closed; some keys may be deleted")
 NO_REPLY = AuditOutcome("outcome unknown: it got no reply")

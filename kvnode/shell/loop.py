@@ -24,13 +24,14 @@ from kvnode.core.driver import Driver
 from kvnode.core.node import Node
 from kvnode.core.state.outbox import Turn
 from kvnode.core.topology.negotiation import RANGES
+from kvnode.fronts.ports.ports import MARK
 from kvnode.protocol import events
 from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.messages import Event, Message
 from kvnode.protocol.types import Address, Millis
 from kvnode.shell.clients import ConnectedClients
 from kvnode.shell.destructive import DestructiveCommands
-from kvnode.shell.doors import MARK, Doors
+from kvnode.shell.doors import Doors
 from kvnode.shell.ending import BugReports
 from kvnode.shell.faulty import Commits, InjectedFailure, Injector, Links
 from kvnode.shell.history.recorder import Recorder
@@ -79,11 +80,7 @@ class Loop:
         self._lags_until: Millis = 0.0
         self._doors = doors
         if doors is not None:
-            self._local.requests.doors = doors.counts
-            doors.paged_keys = self._local.paged_keys.hinted
-            doors.count_input(self._local.memory)
-            caches = node.local.caches
-            doors.largest_pair_bytes = lambda: caches.largest_pair_bytes
+            doors.attach(self._local)
         self._local.activity.directory = ConnectedClients(self._sockets, doors)
         self._monitor = monitor
         self.recorder: Recorder | None = None
@@ -251,7 +248,7 @@ class Loop:
         if self._sockets.security is not None:
             self._sockets.security.on_turn(self._local.now, self._doors, self._local.event)
         if self._doors is not None:
-            self._doors.on_turn(self._local.now, self._local.cluster_wall)
+            self._doors.on_turn(self._local.now, self._local.cluster_wall, deaf=self._local.deaf)
             while self._doors.bugs:
                 why = self._bugs.write(self._doors.bugs.pop())
                 self._local.event(events.CLIENT_HIT_BUG(report=why))

@@ -259,7 +259,7 @@ class Security:
             LOG.info("%s", text, extra={"kind": "keys"})
         elif key != self.key:
             self._keep("key of this node", self._unlisted())
-        for guest in doors.guests.values() if doors is not None else ():
+        for guest in doors.clients.values() if doors is not None else ():
             speaker = guest.desk.connection
             if doors is not None and isinstance(speaker, Guarded) and speaker.login.review():
                 doors.dismiss(speaker.number)

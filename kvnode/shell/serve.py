@@ -36,6 +36,7 @@ from kvnode.fronts.dynamodb.connection import HttpConnection, HttpDoor
 from kvnode.fronts.memcached.about import node_stats
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.memcached.guarded import GuardedMemcached
+from kvnode.fronts.ports.ports import MARK
 from kvnode.fronts.protocols import FUNCTIONS, SERVICES
 from kvnode.fronts.redis.about import About
 from kvnode.fronts.redis.cluster import Guide
@@ -50,7 +51,7 @@ from kvnode.protocol.topology import Founder
 from kvnode.protocol.types import MODES, ClientId
 from kvnode.shell.audit import AuditTrail
 from kvnode.shell.destructive import DestructiveCommands
-from kvnode.shell.doors import MARK, Doors
+from kvnode.shell.doors import Doors
 from kvnode.shell.ending import BugReports, end_soon, tell_end
 from kvnode.shell.faulty import Injector
 from kvnode.shell.history.archive import Archive

@@ -30,6 +30,7 @@ from kvnode import config
 from kvnode.core.state.outbox import Sends
 from kvnode.core.topology.negotiation import Negotiation
 from kvnode.core.topology.speakers import TO_CALLERS, Speakers
+from kvnode.fronts.ports.ports import MARK, SHARED
 from kvnode.net.dialer import Dialer, new_dealer, tune
 from kvnode.net.resolver import Resolver, look_up
 from kvnode.protocol import causes
@@ -57,7 +58,7 @@ from kvnode.protocol.reports import Stranger
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import Address, NodeId
 from kvnode.shell.descriptors import DescriptorLimit
-from kvnode.shell.doors import MARK, SHARED, Doors
+from kvnode.shell.doors import Doors
 from kvnode.shell.security import Security
 from kvnode.shell.sharing import Received, Sharing
 from kvnode.shell.strangers import Strangers
@@ -568,7 +569,7 @@ class Transport:
             self.counters["lost"] += len(messages)
 
     def _send_client(self, client: bytes, messages: list[Message]) -> None:
-        if self.doors is not None and (client == SHARED or client in self.doors.guests):
+        if self.doors is not None and (client == SHARED or client in self.doors.clients):
             return self.doors.hear(client, messages)
         line = self.unread.lines.get(client)
         for message in messages:

@@ -25,7 +25,7 @@ DENSER = 6
 """Runs with transactions are short: their faults and changes come and go so many times as fast."""
 SOLO = {NATIVE: 1, "redis": 1, "transactions": DENSER, DYNAMODB: DENSER, GROUPS: DENSER}
 """The workloads that can run alone, each with the pace of its faults."""
-IN_MIXED = "listeners,watch,cache,jobs,sizes,crowd,arrivals,backups,restore,dynamodb"
+IN_MIXED = "listeners,watch,cache,jobs,sizes,crowd,connections,arrivals,backups,restore,dynamodb"
 
 
 def candidates(clients: str) -> list[str]:

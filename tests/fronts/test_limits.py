@@ -154,7 +154,7 @@ def test_pipelined_reads_do_not_share_the_limit_of_pages(client, monkeypatch):
     ],
 )
 def test_the_writes_behind_a_refused_read_are_refused(client, monkeypatch, key, read):
-    monkeypatch.setattr("kvnode.sim.world.door.CUT_EACH", 1 << 60)
+    monkeypatch.setattr("kvnode.sim.world.wires.CUT_EACH", 1 << 60)
     writes = [f"DEL {key}", f"RENAME other {key}", f"EVAL \"redis.call('del', KEYS[1])\" 1 {key}"]
     lines = [*read, "INCR n", *writes, "MULTI", f"DEL {key}", "EXEC", f"EXISTS {key}"]
     count, *refused, _, _, executed, exists = replies_to(client, *lines)[len(read) :]
@@ -172,7 +172,7 @@ def test_the_writes_behind_a_refused_read_are_refused(client, monkeypatch, key, 
     ],
 )
 def test_so_are_those_behind_a_barred_copy_and_scripts_without_keys(client, monkeypatch, lines):
-    monkeypatch.setattr("kvnode.sim.world.door.CUT_EACH", 1 << 60)
+    monkeypatch.setattr("kvnode.sim.world.wires.CUT_EACH", 1 << 60)
     assert "could not read the key" in error_in(client.ask(*lines))
     assert client.ask("LLEN other") == 300
 

@@ -39,7 +39,7 @@ def test_stalled_subscribers_share_a_message_and_get_all_of_it_in_order() -> Non
         node.callback(tracemalloc.stop)
 
         publish(node, b"c", PAYLOAD)
-        node.until(lambda: sum(bool(guest.out) for guest in node.doors.guests.values()) == 60)
+        node.until(lambda: sum(bool(guest.out) for guest in node.doors.clients.values()) == 60)
 
         assert tracemalloc.get_traced_memory()[1] < 15 * len(PAYLOAD)
         tracemalloc.stop()
@@ -49,7 +49,7 @@ def test_stalled_subscribers_share_a_message_and_get_all_of_it_in_order() -> Non
             assert node.read(subscriber, b"end\r\n") == expected
         for subscriber in subscribers:
             subscriber.close()
-        node.until(lambda: not (node.doors.guests or node.doors.kept_bytes))
+        node.until(lambda: not (node.doors.clients or node.doors.kept_bytes))
 
 
 def test_beyond_the_total_the_subscribers_that_are_furthest_behind_go(monkeypatch) -> None:
@@ -60,7 +60,7 @@ def test_beyond_the_total_the_subscribers_that_are_furthest_behind_go(monkeypatc
         for number in range(8):
             subscribe(node, b"%d" % number)
             publish(node, b"%d" % number, PAYLOAD[number:])
-            assert sum(guest.unsent for guest in node.doors.guests.values()) <= 3_000_000
+            assert sum(guest.unsent for guest in node.doors.clients.values()) <= 3_000_000
 
         assert node.read(modest, b"end\r\n").endswith(PAYLOAD[:300_000] + b"end\r\n")
         declared, fields = node.doors.warnings[0]

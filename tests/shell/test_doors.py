@@ -22,9 +22,11 @@ from kvnode import config
 from kvnode.core.functions.packing import pack_reply
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.memcached.tally import Tally
+from kvnode.fronts.ports.clients import IN
+from kvnode.fronts.ports.ports import SHARED
 from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.protocol.messages import Error, Failed, Get, Got, Transact, Written
-from kvnode.shell.doors import IN, SHARED, Doors
+from kvnode.shell.doors import Doors
 from kvnode.shell.serve import told_door
 from tests.conftest import eventually
 from tests.harness.core.hand import blob, version
@@ -56,7 +58,7 @@ def turn(doors: Doors, now: float = 0) -> None:
 
 def kept(doors: Doors) -> int:
     """The bytes that the doors keep for their clients."""
-    return sum(len(guest.out) + len(guest.backlog) for guest in doors.guests.values())
+    return sum(len(guest.out) + len(guest.backlog) for guest in doors.clients.values())
 
 
 def write_all(doors: Doors, client: socket.socket, data: bytes, ms: float = 0) -> int:
@@ -67,7 +69,7 @@ def write_all(doors: Doors, client: socket.socket, data: bytes, ms: float = 0) -
         with suppress(BlockingIOError):
             rest = rest[client.send(rest) :]
         # Time passes only while the node is deaf: how long the kernel takes must not matter.
-        now += ms * any(not guest.events & IN for guest in doors.guests.values())
+        now += ms * any(not guest.events & IN for guest in doors.clients.values())
         turn(doors, now)
         most = max(most, kept(doors))
     return most
@@ -91,12 +93,12 @@ def visited() -> Iterator[tuple[Doors, socket.socket]]:
     """A Redis door and its client, between which the kernel holds little."""
     doors = Doors(Random(1), lambda connection, ask: None)
     doors.open("redis", "127.0.0.1", 0, RedisConnection)
-    (door,) = doors._doors.values()
+    (listener,) = doors.tcp.listeners.values()
     with closing(doors), socket.socket() as client:
-        for each in (door.listener, client):
+        for each in (listener, client):
             each.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 200_000)
             each.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 200_000)
-        client.connect(door.listener.getsockname())
+        client.connect(listener.getsockname())
         client.setblocking(False)
         yield doors, client
 
@@ -144,7 +146,7 @@ def test_what_follows_a_lone_command_waits_for_it(visited, overloaded: bool) -> 
     name, (first,) = asked_next(doors)
     client.sendall(b"PING\r\nGET b\r\n")
     client.shutdown(socket.SHUT_WR)
-    (guest,) = doors.guests.values()
+    (guest,) = doors.clients.values()
     early: list = []
     assert eventually(lambda: bool(early.extend(doors.receive(0, 0)) or guest.backlog))
     assert early == []
@@ -241,7 +243,7 @@ def test_commands_that_were_received_are_carried_out_after_their_client_has_gone
                 done.extend(steps or [ask])
                 reply = pack_reply((1,) * len(steps) or None)
                 doors.hear(name, [Written(ask.rid, 1, 2, 2, 1, 1, {}, reply=reply)])
-        return bool(done) and not doors.guests
+        return bool(done) and not doors.clients
 
     assert eventually(served)
     assert (len(done), doors.bugs) == (51, [])
@@ -263,7 +265,7 @@ def test_a_door_listens_on_either_family_and_probes_silent_clients(host: str, di
         client.sendall(b"PING\r\n")
         assert eventually(lambda: not list(doors.receive(0, 0)) and doors.views()[0].commands == 1)
         assert client.recv(100) == b"+PONG\r\n"
-        (guest,) = doors.guests.values()
+        (guest,) = doors.clients.values()
         assert guest.socket.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
     doors.close()
 

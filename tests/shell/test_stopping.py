@@ -8,10 +8,10 @@ import pytest
 
 from kvnode import config
 from kvnode.core.admission.stopping import Stopping
+from kvnode.fronts.ports.ports import MARK
 from kvnode.protocol import messages as m
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import STRONG
-from kvnode.shell.doors import MARK
 from tests.harness.core.hand import CLIENT, Hand, get, one, put, ring_of
 from tests.harness.shell.served import ServedNode
 
@@ -76,7 +76,7 @@ def test_a_client_that_goes_on_writing_gets_the_replies_that_the_kernel_holds(no
     client = node.connect()
     node.write(client, b"ECHO %b\r\nINCR n\r\n" % (b"x" * 60_000))
     node.stop()
-    node.until(lambda: not node.doors.guests)
+    node.until(lambda: not node.doors.clients)
 
     client.send(b"INCR n\r\n")
 
@@ -91,7 +91,7 @@ def test_no_pop_begins_for_closed_connections_that_are_not_read_yet(node, monkey
         worker.send(b"BLPOP q 1\r\n")
         worker.close()
 
-    node.until(lambda: not node.doors.guests)
+    node.until(lambda: not node.doors.clients)
 
     assert node.ask(b"LLEN q") == b":3"
 

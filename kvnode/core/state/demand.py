@@ -139,12 +139,18 @@ def after_waiting(
 ) -> Request | None:
     """A request with the time that it has left; None if nobody waits for it any more.
 
-    Clients that time out and ask again would otherwise keep the node busy with reads for nobody.
+    Clients that time out and ask again would otherwise keep the node busy with reads for nobody, and
+    an abandoned write could replace a later one.
     """
+    if not has_deadline(sender):
+        return None if is_abandoned(local, sender, request.rid, since) else request
     left = int(since + local.settings.lasts(request.timeout_ms) - local.now)
-    if has_deadline(sender):
-        if left < 1:
-            return None
-        return replace(request, timeout_ms=left) if writes else request
-    abandoned = not writes and left < 1 and local.activity.directory.has_left(sender, request.rid)
-    return None if abandoned else request
+    if left < 1:
+        return None
+    return replace(request, timeout_ms=left) if writes else request
+
+
+def is_abandoned(local: Local, client: Address, rid: int, since: Millis) -> bool:
+    """Whether a request of a protocol port has waited beyond the usual deadline, and its client has left."""
+    overdue = local.now - since >= config.FRONT_TIMEOUT_MS
+    return overdue and local.activity.directory.has_left(client, rid)

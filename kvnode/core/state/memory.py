@@ -116,6 +116,11 @@ class MemoryPool:
             self.used -= spare
             self.admit()
 
+    def make_oldest(self, holder: Hashable) -> None:
+        """Let a holder be the one that may exceed the share, if the others are within it."""
+        if self.used - self.held[holder] <= self.capacity:
+            self.held = {holder: self.held[holder], **self.held}
+
     def admit(self) -> None:
         """Give memory to the waiters that fit. They go on in the next turn."""
         while self.waiting and self.waiting[0].size <= self._room(self.waiting[0].holder):
@@ -175,7 +180,7 @@ class MemoryBudget:
         self._pools = self.input, self.transactions, self.items, self.values, self.steps
         self._queues = [pool.waiting for pool in self._pools]
         self.unread = 0
-        """The bytes that clients have not taken yet. The shell sets it."""
+        """The bytes that clients have not taken yet. The loop sets it."""
         self.lagging = False
         """Whether a turn, a commit or the inbox was slow a moment ago. The shell sets it."""
         self.unanswered: dict[RequestId, Millis] = {}

@@ -51,6 +51,9 @@ class Bundles:
 
     def _begin(self, key: bytes) -> None:
         waiting = self._waiting[key]
+        for abandoned in [each for each in waiting if each.is_abandoned(self._local)]:
+            waiting.remove(abandoned)
+            abandoned.answer(ABORTED)
         while waiting and waiting[0].deadline <= self._local.now:
             waiting.popleft().answer(ABORTED)
         if not waiting:

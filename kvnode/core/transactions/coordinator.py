@@ -156,13 +156,15 @@ class Transactions:
         pending = Pending(ask, keys, answer, timeout, now + timeout, client)
         if self._local.memory.unanswered:
             self._reservations.give_back(client, ask)
+        if isinstance(client, bytes) and client.startswith(DOOR_PREFIX):
+            pending.port_since = now
         if keys and keys[0] >= TABLES_HEADER:
             pending.must_lock = True
             pending.may_forward = False
             if ask.steps and ask.steps[0].function in self._local.functions.impatient:
                 pending.gives_up_at = now + config.INTENT_WAIT_MS
         elif timeout < config.QUEUE_MS_MAX and (
-            isinstance(client, str) or client.startswith(DOOR_PREFIX)
+            isinstance(client, str) or pending.port_since is not None
         ):
             pending.deadline = now + config.QUEUE_MS_MAX
         return pending

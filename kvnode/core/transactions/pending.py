@@ -11,6 +11,8 @@ from typing import TypeAlias
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.core.state.demand import is_abandoned
+from kvnode.core.state.local import Local
 from kvnode.protocol import causes
 from kvnode.protocol.messages import Failed
 from kvnode.protocol.transactions import SCRIPT, ReceiptName, Transact
@@ -53,7 +55,15 @@ class Pending(Struct, eq=False):
     """Both are set if another node has forwarded it."""
     work_ms: Millis = 0
     """What its scripts are expected to take. It is set when it could join a batch."""
+    port_since: Millis | None = None
+    """When it began to wait, if its client is one of a protocol port."""
     _weight: int = 0
+
+    def is_abandoned(self, local: Local) -> bool:
+        """Whether it has waited for long, and its client has left."""
+        if self.port_since is None or self.client is None:
+            return False
+        return is_abandoned(local, self.client, self.request.rid, self.port_since)
 
     @property
     def begins_by(self) -> Millis:

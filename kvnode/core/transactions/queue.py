@@ -167,7 +167,9 @@ class CommitQueue:
             self._memory.wait(batch.holder, batch.wanted_bytes, deadline, answer.resolve)
             granted = yield answer
             late = self.local.now if granted else max(deadline, self.local.now)
-            for each in [each for each in members if each.begins_by <= late]:
+            for each in [
+                each for each in members if each.begins_by <= late or each.is_abandoned(self.local)
+            ]:
                 members.remove(each)
                 each.answer(OUT_OF_MEMORY)
         return bool(members)
@@ -189,7 +191,9 @@ class CommitQueue:
             free = blocked[each.has_scripts].isdisjoint(each.keys)
             if free and each.has_scripts:
                 each.work_ms = self.evaluator.costs.expected_ms(each.request)
-            if now >= each.begins_by or (not free and 0 < each.gives_up_at <= now):
+            is_late = now >= each.begins_by or (not free and 0 < each.gives_up_at <= now)
+            may_begin = free or self.local.contention.keys
+            if is_late or (may_begin and each.is_abandoned(self.local)):
                 overdue.append(each)
             elif self.local.contention.keys and self.forwarding.takes(each):
                 continue
@@ -232,7 +236,7 @@ class CommitQueue:
         rest = []
         for each in self.waiting:
             alike = each.keys == commit.planner.keys and not each.must_lock and each.deadline > ends
-            if alike and _join(each, batches, batch_of):
+            if alike and not each.is_abandoned(self.local) and _join(each, batches, batch_of):
                 commit.members.append(each)
                 commit.has_forwarded |= each.receipt is not None
             else:

@@ -7,7 +7,7 @@ too. Never: refuses a read, or a command that names other keys only. A script wi
     DEL jobs                already on its way, and would delete what nobody has read
 
 The barrier stands until the connection has parsed all that it had received when the error left. The
-shell withholds that error until the client has stopped sending (`shell/doors.py`).
+port withholds that error until the client has stopped sending (`ports/ports.py`).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from kvnode.fronts.common.asking import Fan, Request, Run, Together
 from kvnode.protocol.transactions import COMPILES, READS_ONLY, SCRIPT
 
 ANY_KEY = b""
-"""The key of a script that declares none."""
+"""The key of a script that declares none, and of a command whose bytes were dropped."""
 BARRED = refused_read(
     "ERR not carried out, because an earlier command of this pipeline could not read the key. "
     "Read it in parts, or send this command again"
@@ -34,7 +34,7 @@ class Barrier:
     def __init__(self) -> None:
         self.keys: set[bytes] = set()
         self.grown = False
-        """Whether a read was refused since the shell has reset this."""
+        """Whether a read was refused since the port has reset this."""
 
 
 def unread_keys(request: Request, problem: Problem) -> list[bytes]:

@@ -33,6 +33,9 @@ TOO_LONG = Problem(
 NO_MEMORY_NOW = Problem(
     f"TRYAGAIN {causes.NO_MEMORY()}", aborts=True, unread=True, cause=str(causes.NO_MEMORY)
 )
+ABANDONED = Problem(
+    "TRYAGAIN not carried out, because the command had to wait and its client closed the connection"
+)
 
 
 class Due(Struct, frozen=True, gc=False):
@@ -136,6 +139,16 @@ class Connection(ABC):
     def idle(self) -> bool:
         """Whether none of its commands is under way, or waits."""
         return not (self._pipeline.entries or self.lone)
+
+    @property
+    def around_blocking(self) -> tuple[int, int] | tuple[None, None]:
+        """How many commands stand before its first blocking one, and behind it; None without one."""
+        entries = self._pipeline.entries
+        if self.listener is not None:
+            for place, entry in enumerate(entries):
+                if entry.blocks:
+                    return place, len(entries) - place - 1 + self.deferred
+        return None, None
 
     @property
     def sole_command(self) -> str:

@@ -42,12 +42,14 @@ from kvnode.fronts.common.asking import (
     Together,
     Walk,
 )
-from kvnode.fronts.common.connection import NO_MEMORY_NOW, Connection
+from kvnode.fronts.common.barrier import ANY_KEY, writes_any
+from kvnode.fronts.common.connection import ABANDONED, NO_MEMORY_NOW, Connection
+from kvnode.fronts.common.databases import FLUSH_ENDS
 from kvnode.fronts.common.lookups import EMPTY, Lookups
 from kvnode.fronts.common.oversized import Oversized
 from kvnode.protocol import causes
 from kvnode.protocol import messages as m
-from kvnode.protocol.notifications import Disconnected, DoorReply, DoorRequest, Gap, Push
+from kvnode.protocol.notifications import Disconnected, DoorReply, DoorRequest, Gap, Publish, Push
 from kvnode.protocol.redis.databases import MARK, STORED, are_usual, key_problem
 from kvnode.protocol.redis.kinds import kind_name
 from kvnode.protocol.redis.pages import head_of, without_heads
@@ -113,6 +115,12 @@ class Desk:
         """How the last one went."""
         self._begins_until: WallMillis | None = None
         """At a stopping node: the time from which no command of the pipeline begins."""
+        self.abandoned = False
+        """Whether its client has left while commands were overdue (`ports/overdue.py`)."""
+        self._refuses_all = False
+        """Whether a write has been refused for that."""
+        self._fewest_copies: int | None = None
+        """The fewest nodes that have acknowledged one of its writes in a weaker mode."""
 
     def stop(self, wall: WallMillis) -> None:
         """The node stops. No further command is accepted, and a blocking command ends without a pop
@@ -123,6 +131,10 @@ class Desk:
         """
         self.connection.end()
         self._begins_until = wall + config.STOP_PIPELINE_MS
+
+    def hold(self, messages: list[m.Message]) -> None:
+        """These messages of `take` have not reached the node. A later `take` decides on them again."""
+        self._held.extendleft(reversed(messages))
 
     def hear(self, messages: Sequence[m.Message], wall: WallMillis) -> None:
         """The node's answers."""
@@ -230,6 +242,8 @@ class Desk:
         as_transaction = reply is AS_TRANSACTION
         if self._remembers and isinstance(message, m.Got | m.Written | m.Failed):
             self._story = message.story
+        if type(message) is m.Written and type(question) is Run and not message.reply:
+            self._count_copies(message)
         if type(message) is m.Got and type(question) is Run:
             reply = shown(question, message, wall, self._functions)
         elif type(message) is not m.Written:
@@ -258,10 +272,17 @@ class Desk:
                 self._oversized.note_replies(question.runs, reply)
         return reply
 
+    def _count_copies(self, written: m.Written) -> None:
+        if not written.register:
+            self._fewest_copies = min(written.acked, self._fewest_copies or written.acked)
+
     def take(self, wall: WallMillis, *, paused: bool = False) -> Errand:
         """What is to be done now. To be called after the connection has received, and after `hear`."""
         messages: list[m.Message] = []
         output = b""
+        if self.abandoned and self._held:
+            held = [(each, self._asked[each.rid][0]) for each in self._held]  # type: ignore[union-attr]
+            self._held = deque(each for each, asked in held if not self._refuses(each.rid, asked))  # type: ignore[union-attr]
         while True:
             if self._begins_until is None or wall < self._begins_until:
                 due = self.connection.take(paused=paused)
@@ -270,6 +291,9 @@ class Desk:
             output += due.output
             known = False
             for number, question in due.questions:
+                if self.abandoned and self._refuses(number + 1, question):
+                    known = True
+                    continue
                 if type(question) is Run:
                     message = self._run(number + 1, question, wall)
                 elif type(question) is Together:
@@ -289,6 +313,17 @@ class Desk:
                 if self._held or len(self._asked) > config.LARGE_READS_MAX:
                     messages = self._with_room(messages, paused=paused)
                 return Errand(messages, output, due.closes)
+
+    def _refuses(self, rid: int, question: Question) -> bool:
+        """On an abandoned connection: answer a question with an error if it writes, or follows a write."""
+        publishes = type(question) is Publish or (type(question) is Together and question.messages)
+        if publishes or writes_any(question, (ANY_KEY,), self._functions):
+            self._refuses_all = True
+        elif not self._refuses_all or _ends_something(question):
+            return False
+        self._asked.pop(rid, None)
+        self.connection.answer(rid - 1, ABANDONED)
+        return True
 
     # ---- asking ----------------------------------------------------------------------------
 
@@ -328,6 +363,9 @@ class Desk:
             case Ask(b"KV.STORY"):
                 self._remembers = True
                 return stories.told(self._story)
+            case Ask(b"WAIT") if self._fewest_copies is not None:
+                replicas = self._tell(self.connection, question)
+                return min(replicas, self._fewest_copies - 1) if type(replicas) is int else replicas
             case Ask():
                 return self._tell(self.connection, question)
         self._asked[rid] = (question, None)
@@ -500,6 +538,13 @@ class Desk:
         if walk.shuffled:
             self._rng.shuffle(found)
         return (last if told.more else b"", tuple(found))
+
+
+def _ends_something(question: Question) -> bool:
+    """Whether a question may be the last step of a wait or a flush, which the node must learn of."""
+    if type(question) is Ask:
+        return question.name == FLUSH_ENDS
+    return isinstance(question, DoorRequest)
 
 
 def transaction_of(rid: int, run: Run) -> m.Transact:

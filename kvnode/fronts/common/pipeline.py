@@ -72,6 +72,8 @@ class Entry(Struct, eq=False):
     """The packed reply, once it is there."""
     group_max: int = config.TOGETHER_MAX
     """The most commands of a group that begins with this one."""
+    blocks: bool = False
+    """Whether it may wait without a deadline."""
 
 
 class Pipeline:

@@ -22,7 +22,7 @@ from kvnode.core.metering.counts import UNKNOWN_COMMAND
 from kvnode.fronts.common.connection import Guarded
 from kvnode.fronts.common.desk import Desk, Errand
 from kvnode.fronts.dynamodb.dates import amz_date, http_date, signed_at
-from kvnode.fronts.dynamodb.operations import OPERATIONS
+from kvnode.fronts.dynamodb.operations import OPERATIONS, READ
 from kvnode.fronts.dynamodb.signatures import HttpRequest, authorize, unsigned
 from kvnode.protocol.dynamodb import errors
 from kvnode.protocol.dynamodb.errors import ApiError
@@ -39,6 +39,7 @@ RESPONSES = {
 AUTHORITY = re.compile(rb"^https?://[^/?]*/?", re.IGNORECASE)
 """What comes before the path in the absolute form of a request's target."""
 PARTIQL = (b"ExecuteStatement", b"ExecuteTransaction")
+NOT_BEGUN = ApiError(errors.THROTTLED, "The request had to wait, and its client has left")
 
 
 class HttpDoor(Struct):
@@ -331,7 +332,20 @@ class HttpDesk(Desk):
 
     def take(self, wall: WallMillis, *, paused: bool = False) -> Errand:
         """What is to be done now."""
-        return self.connection.errand(wall, paused=paused)
+        errand = self.connection.errand(wall, paused=paused)
+        if not (self.abandoned or self._held):
+            return errand
+        self._held += errand.messages
+        if not self._held or (paused and not self.abandoned):
+            return Errand([], errand.output, errand.closes)
+        request: Any = self._held.pop()
+        self._refuses_all |= self.abandoned and OPERATIONS[request.operation].role is not READ
+        if not self._refuses_all:
+            return Errand([request], errand.output, errand.closes)
+        self.connection.stop()
+        self.connection.respond(NOT_BEGUN.status, NOT_BEGUN.body)
+        last = self.connection.errand(wall, paused=paused)
+        return Errand([], errand.output + last.output, last.closes)
 
 
 def _too_large(name: str, part: str, most: int) -> ApiError:

@@ -14,6 +14,7 @@ from typing import Any
 from kvnode import config
 from kvnode.core.ranges.copies import SingleCopies, Stamping
 from kvnode.core.ranges.majority import Ranges
+from kvnode.core.state.demand import is_abandoned
 from kvnode.core.state.dispatch import Handled, from_client, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.memory import MemoryPool
@@ -128,7 +129,21 @@ class TableService:
         if pool.take(holder, weight):
             return self._begin(client, request, pool, True)
         deadline = local.now + config.TABLE_REQUEST_MS / 2
-        return pool.wait(holder, weight, deadline, partial(self._begin, client, request, pool))
+        resume = partial(self._after_waiting, client, request, pool, local.now)
+        return pool.wait(holder, weight, deadline, resume)
+
+    def _after_waiting(
+        self,
+        client: ClientId,
+        request: TableRequest,
+        pool: MemoryPool,
+        since: Millis,
+        granted: bool,
+    ) -> None:
+        if granted and is_abandoned(self._local, client, request.rid, since):
+            pool.release((client, request.rid))
+            granted = False
+        self._begin(client, request, pool, granted)
 
     def _weight_of(self, request: TableRequest) -> int:
         """The memory that a request is reckoned to need. Raises `ApiError` if it cannot be served."""

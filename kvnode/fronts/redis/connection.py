@@ -34,6 +34,7 @@ from kvnode.fronts.common.asking import (
     Then,
     first_problem,
 )
+from kvnode.fronts.common.barrier import ANY_KEY
 from kvnode.fronts.common.connection import NO_MEMORY_NOW, TOO_LONG, Connection, Listener
 from kvnode.fronts.common.databases import in_database
 from kvnode.fronts.common.pipeline import Packer
@@ -81,6 +82,7 @@ ARGUMENT_BYTES = 48
 """What Python needs to keep an argument, beside its bytes."""
 
 EXECABORT = Problem("EXECABORT Transaction discarded because of previous errors.")
+TOO_LONG_TO_RUN = refused_read(EXECABORT.text)
 NOT_IN_MULTI = Problem("ERR Command not allowed inside a transaction")
 QUEUED = Simple("QUEUED")
 BAD_VERSION = Problem("ERR Protocol version is not an integer or out of range")
@@ -349,6 +351,8 @@ class RedisConnection(Connection):
             request = self._refused_read(command, request.reply)
         # After the command, because HELLO answers in the version that it has chosen.
         self._pipeline.add(request, self._packer(executes=spec.name == "exec"))
+        if spec.handler is Handler.BLOCKING and type(request) is Then:
+            self._pipeline.entries[-1].blocks = True
 
     def _refuse(self, command: Command, problem: Problem) -> None:
         """Answer a command that is not accepted. It spoils an open transaction."""
@@ -369,6 +373,8 @@ class RedisConnection(Connection):
         return Then(Known(problem), partial(self._bar, self._stored_keys(command)))
 
     def _stored_keys(self, command: Command) -> list[bytes]:
+        if command is DISCARDED:
+            return [ANY_KEY]
         spec = look_up(command)
         keys = spec.keys(command) if isinstance(spec, Spec) else []
         return [stored_key(self.db, key) for key in keys]
@@ -400,10 +406,13 @@ class RedisConnection(Connection):
         if self._queue is None or spec.name in AT_ONCE:
             return None
         self._queued_bytes += sum(map(len, command)) + len(command) * ARGUMENT_BYTES
-        if len(self._queue) >= config.QUEUED_MAX or self._queued_bytes > config.COMMAND_BYTES_MAX:
+        if self._queue_is_full(self._queue):
             most = f"{config.QUEUED_MAX} commands and {config.COMMAND_BYTES_MAX >> 20} MB"
             return Problem(f"ERR a transaction has at most {most} here")
         return None
+
+    def _queue_is_full(self, queue: list[tuple[Spec, Command]]) -> bool:
+        return len(queue) >= config.QUEUED_MAX or self._queued_bytes > config.COMMAND_BYTES_MAX
 
     def _moved(self, command: Command) -> Problem | None:
         """Where a cluster client should send this command instead, if its keys have one slot.
@@ -704,7 +713,9 @@ class RedisConnection(Connection):
         self._queue, self._watched = None, {}
         if self._discarded:
             self._discarded = False
-            return Known(NO_MEMORY_NOW)
+            return self._refused_read(DISCARDED, NO_MEMORY_NOW)
+        if spoilt and self._queue_is_full(queue):
+            return Then(Known(TOO_LONG_TO_RUN), partial(self._bar, self._keys_in(queue, self.db)))
         if spoilt:
             return Known(EXECABORT)
         before = self._state()
@@ -730,8 +741,10 @@ class RedisConnection(Connection):
             return Known(reply)
         if reply is NOT_ON_KEYS:
             self._report_keyless(queue)
-        keys = [stored_key(db, key) for spec, command in queue for key in spec.keys(command)]
-        return self._bar(keys, reply)
+        return self._bar(self._keys_in(queue, db), reply)
+
+    def _keys_in(self, queue: list[tuple[Spec, Command]], db: int) -> list[bytes]:
+        return [stored_key(db, key) for spec, command in queue for key in spec.keys(command)]
 
     def _report_keyless(self, queue: list[tuple[Spec, Command]]) -> None:
         for spec, _ in queue:

@@ -329,7 +329,7 @@ class Recorder(Instruments):
         labels = Counter(native if is_full or len(native) > self._native_count else ())
         self._native_count = len(native)
         if (is_full or grown["connections"]) and self._transport.doors is not None:
-            labels.update(map(label_of, self._transport.doors.guests.values()))
+            labels.update(map(label_of, self._transport.doors.clients.values()))
         for label, count in labels.items():
             self._traffic.usage_of(label).connections += count
         return len(native)

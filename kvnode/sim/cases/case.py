@@ -21,6 +21,7 @@ from kvnode.sim.judge.redis import Words
 
 ANY_NODE, AN_OWNER, EITHER = "any", "owner", "either"
 NATIVE, SHARED, DYNAMODB, GROUPS, CACHE = "native", "shared", "dynamodb", "groups", "cache"
+CONNECTIONS = "connections"
 """The workloads on which the settings of a cluster depend."""
 
 
@@ -179,6 +180,8 @@ class Case(Struct, frozen=True, kw_only=True):
     """The processor time of the crowd's scripts. Those of other clients may take less."""
     crowd: int = 0
     """How many further clients come at once (`workloads/crowd.py`)."""
+    large_commands: bool = False
+    """Whether some commands are large for the memory of a node (`workloads/connections.py`)."""
     request_memory_bytes: int = Settings().request_memory_bytes
     one_invocation_id: bool = False
     """Whether all calls of DynamoDB clients have the same id."""

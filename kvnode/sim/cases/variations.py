@@ -12,7 +12,7 @@ from random import Random
 from msgspec.structs import replace
 
 from kvnode.config import Settings
-from kvnode.sim.cases.case import DYNAMODB, NATIVE, Case, Kind, PlannedFault, PlannedOp
+from kvnode.sim.cases.case import CONNECTIONS, DYNAMODB, NATIVE, Case, Kind, PlannedFault, PlannedOp
 from kvnode.sim.cases.limits import draw_limits, scaled_bounds
 from kvnode.sim.world.clock import derive, tenths
 from kvnode.sim.world.world import World
@@ -67,8 +67,10 @@ WHEN_MIXED = (
     "puts on the context of a put",
     "slow scripts",
     "waits for memory",
+    "reads dropped for memory",
+    "idle workers",
 )
-WITH_FAULTS = ("clean stops", "retried writes", "runs with few write ids")
+WITH_FAULTS = ("abandoned connections", "clean stops", "retried writes", "runs with few write ids")
 """The names under which reports count what has happened."""
 
 
@@ -102,7 +104,9 @@ def vary(case: Case, *, faults: bool) -> Case:
 
 
 def _with_sizes(rng: Random, case: Case) -> Case:
-    """A third of the cases has tiny limits, in a sixth turns take time, and a sixth has a crowd."""
+    """A third of the cases has tiny limits. In a sixth each, turns take time, a crowd comes, or commands
+    are large.
+    """
     match rng.randrange(6):
         case 0 | 1:
             limits = dict(draw_limits(rng))
@@ -119,6 +123,10 @@ def _with_sizes(rng: Random, case: Case) -> Case:
                 crowd=rng.randint(100, 300),
                 script_ms=rng.choice((0, 20, 50, 100)),
                 request_memory_bytes=rng.choice((1, 2, 8)) << 20,
+            )
+        case 4 if CONNECTIONS in case.workloads:
+            return replace(
+                case, large_commands=True, request_memory_bytes=rng.choice((8, 12)) << 20
             )
     return case
 
@@ -199,5 +207,6 @@ def happened(world: World, case: Case) -> dict[str, int]:
         counts["staged intents confirmed"] += counters["transactions_confirmed"]
         counts["staged intents settled"] += counters["transactions_unfinished"]
         counts["waits for memory"] += machine.local.memory.waits
+        counts["abandoned connections"] += machine.door.ports.counters()["connections_abandoned"]
         counts["clean stops"] += machine.clean_stops
     return dict(sorted((+counts).items()))

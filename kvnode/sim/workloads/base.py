@@ -32,10 +32,10 @@ from kvnode.sim.workloads.packets import EXEC, MULTI, plan_strikes
 from kvnode.sim.workloads.shared.plan import database_of
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.clock import START, Tenths, derive, tenths
-from kvnode.sim.world.door import GuestWire
 from kvnode.sim.world.ground import NativeClients
 from kvnode.sim.world.lua import SimLua
 from kvnode.sim.world.timeline import Act, Timeline
+from kvnode.sim.world.wires import GuestWire
 from kvnode.sim.world.world import World
 
 HEALS_WITHIN_MS = 60_000

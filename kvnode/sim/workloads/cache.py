@@ -25,7 +25,7 @@ from kvnode.sim.workloads.shared.clients import serves_memcached
 from kvnode.sim.workloads.shared.plan import CACHE_DATABASE
 from kvnode.sim.world.clock import tenths
 from kvnode.sim.world.costs import SCALE
-from kvnode.sim.world.door import GuestWire
+from kvnode.sim.world.wires import GuestWire
 from kvnode.sim.world.world import World
 
 LIMITS = {"CACHE_GRACE_MS": 500, "CACHE_SCAN_ROWS": 5, "CACHE_REFUSE_SHARE": 3}

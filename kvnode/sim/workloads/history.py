@@ -26,7 +26,7 @@ from kvnode.sim.judge.transactions import Reply, Transaction, is_answer
 from kvnode.sim.workloads.packets import EXEC, MULTI, WATCH
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.clock import START, Tenths, millis
-from kvnode.sim.world.door import GuestWire
+from kvnode.sim.world.wires import GuestWire
 from kvnode.sim.world.world import World
 
 UNSURE = ErrorReply("UNSURE")

@@ -29,7 +29,7 @@ from kvnode.sim.judge.redis import NO_REPLY, Words
 from kvnode.sim.workloads.base import STEP_MS, RunContext, Workload, fate_of, node_for
 from kvnode.sim.workloads.packets import EXEC, MULTI
 from kvnode.sim.world.clock import START, millis, tenths
-from kvnode.sim.world.door import GuestWire
+from kvnode.sim.world.wires import GuestWire
 
 DATABASE = config.DATABASES - 1
 CHANNEL, COUNTER = b"news", b"published"

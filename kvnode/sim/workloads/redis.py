@@ -31,7 +31,7 @@ from kvnode.sim.workloads.features import Feature
 from kvnode.sim.workloads.history import PacketSender, judge_history, unexplained
 from kvnode.sim.workloads.shared.plan import database_of, with_shared_ops
 from kvnode.sim.world.clock import START, tenths
-from kvnode.sim.world.door import GuestWire
+from kvnode.sim.world.wires import GuestWire
 
 SHARES = {"get": 28, "add": 40, "set": 6, "set nx": 9, "getdel": 8, "expire": 9}
 """Per cent of the commands. To add is INCR for a number and APPEND for a text."""

@@ -8,6 +8,7 @@ from kvnode.sim.workloads.arrivals import EarlyClients
 from kvnode.sim.workloads.backups import BackupOperator, RestoreOperator
 from kvnode.sim.workloads.base import Workload
 from kvnode.sim.workloads.cache import CacheClients
+from kvnode.sim.workloads.connections import ConnectionClients
 from kvnode.sim.workloads.crowd import Crowd
 from kvnode.sim.workloads.groups import GroupClients
 from kvnode.sim.workloads.jobs import JobClients
@@ -41,6 +42,7 @@ WORKLOADS: tuple[type[Workload], ...] = (
     TurnChecker,
     SizeClients,
     Crowd,
+    ConnectionClients,
     EarlyClients,
     BackupOperator,
     RestoreOperator,

@@ -7,7 +7,7 @@ disk.py       a disk that loses what was not synced, fills, and fails
 tree.py       the hash tree of that disk, which computes nothing twice
 network.py    delays, losses, copies and cuts between nodes
 clients.py    calls and what came of them; single messages to a node
-door.py       the front door of a node, and the connections of Redis and memcached clients
+door.py       the ports of a node; `sockets.py` has its ends of connections, and `wires.py` those of clients
 sdk.py        a DynamoDB client, which retries as the AWS SDKs do
 lua.py        the Lua processes of the nodes
 timeline.py   what happens next, and the hash of all that happened

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import partial
 from typing import NamedTuple
 
 from kvnode import config
@@ -21,17 +20,17 @@ from kvnode.core.state.outbox import Sends, Turn
 from kvnode.core.topology.heldring import held_ring
 from kvnode.core.topology.speakers import TO_CALLERS, Speakers
 from kvnode.fronts.dynamodb.service import TableService
-from kvnode.fronts.memcached.connection import MemcachedConnection
+from kvnode.fronts.ports.ports import MARK
 from kvnode.fronts.protocols import FUNCTIONS, SERVICES
 from kvnode.protocol.codec import MEMBER_PROTOCOL, NODE, OLDEST_PROTOCOL, Decoder, encode_batches
 from kvnode.protocol.messages import CONTROL, Get, Message, NodeReport, Put
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.transactions import ForwardTransaction
-from kvnode.protocol.types import Address, NodeId
+from kvnode.protocol.types import Address, ClientId, NodeId
 from kvnode.sim.world.clock import SkewedClock, Tenths, derive, millis, tenths
 from kvnode.sim.world.debts import Debts
 from kvnode.sim.world.disk import SimDisk
-from kvnode.sim.world.door import GUEST, SimDoor
+from kvnode.sim.world.door import SimDoor
 from kvnode.sim.world.network import Network
 from kvnode.sim.world.timeline import Timeline, Trace
 
@@ -94,7 +93,7 @@ class SimNode:
         self.door = SimDoor(
             name, around.timeline, around.trace, derive(around.seed, f"door {name}"), self.wake
         )
-        self.cost = self.door.cost = self.disk.cost
+        self.cost = self.disk.cost
         self._around = around
         self._first_ring = ring or around.ring
         self._founded = around.founded and ring is None
@@ -158,12 +157,7 @@ class SimNode:
         self._epoch = self.node.ring.epoch
         self._inbox: deque[tuple[Address, bytes | bytearray]] = deque()
         self._driver = Driver(self.node, self.disk, self, self._look)
-        self.local.requests.doors = self.door.counts
-        self.door.paged_keys = self.local.paged_keys.hinted
-        self.door.largest_pair_bytes = lambda: self.local.caches.largest_pair_bytes
-        self.door.new_memcached = partial(
-            MemcachedConnection, limit=around.settings.max_pair_bytes, caches=self.local.caches
-        )
+        self.door.open(self.local, self.cost)
         self._busy_until: Tenths = 0
         self._debts = Debts()
         self._turn_at = 0
@@ -198,9 +192,9 @@ class SimNode:
         """After each turn of a machine that was told to stop."""
         if not self._stop_by:
             self._stop_by = now + tenths(config.STOP_S_MAX * 1000)
-            self._driver.stop(GUEST)
-            self.door.stop(self._cluster_wall)
-        return now >= self._stop_by or (not self.door.guests and self._driver.finish())
+            self._driver.stop(MARK)
+            self.door.ports.stop()
+        return now >= self._stop_by or (self.door.ports.drained and self._driver.finish())
 
     def stop(self) -> None:
         """The end of a clean stop: what was written is committed and acknowledged, and nothing more."""
@@ -239,7 +233,8 @@ class SimNode:
         if not self.up:
             return True
         busy = self._inbox or self.door.due or self._driver.waiting or self._driver.ready
-        return not (busy or self.node.timed or self._on_stopped) and self.disk.settled
+        timed = self.node.timed or self.door.ports.timed
+        return not (busy or timed or self._on_stopped) and self.disk.settled
 
     # ---- turns -----------------------------------------------------------------------------
 
@@ -286,6 +281,7 @@ class SimNode:
     def _look(self, turn: Turn) -> None:
         """Before anything leaves: what must hold between turns."""
         node = self.node
+        self.door.on_turn()
         another = self.local.routes.epoch > self._epoch
         if another:
             self._epoch = node.ring.epoch
@@ -354,7 +350,7 @@ class SimNode:
     def _at_the_door(self) -> list[tuple[Address, list[Message]]]:
         """What Redis clients ask. They are owed an answer like any other client."""
         now = self._timeline.now
-        asked = self.door.receive(self._cluster_wall)
+        asked = self.door.receive(self.local.now, self._cluster_wall)
         for guest, messages in asked:
             for message in messages:
                 self._debts.take_on(guest, message, now)
@@ -369,8 +365,8 @@ class SimNode:
         lost: list[NodeId] = []
         network = self._around.network
         for to, messages in sends:
-            if isinstance(to, bytes) and to.startswith(GUEST):
-                self.door.hear(to, messages, self._cluster_wall)
+            if isinstance(to, bytes) and to.startswith(MARK):
+                self.door.hear(ClientId(to), messages)
                 continue
             machine, greeting = self._way_to(to)
             if to in self._callers:

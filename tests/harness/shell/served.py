@@ -9,8 +9,9 @@ from contextlib import ExitStack, suppress
 from random import Random
 
 from kvnode.core.driver import Driver
+from kvnode.fronts.ports.ports import MARK
 from kvnode.fronts.redis.connection import RedisConnection
-from kvnode.shell.doors import MARK, Doors
+from kvnode.shell.doors import Doors
 from tests.harness.core.hand import WALL, Hand, ring_of
 
 
@@ -21,11 +22,11 @@ class ServedNode(ExitStack):
         super().__init__()
         self.hand = Hand(ring_of("n1", n=1))
         self.doors = Doors(Random(1), lambda connection, ask: None)
-        self.doors.count_input(self.hand.node.local.memory)
+        self.doors.attach(self.hand.node.local)
         self.callback(self.doors.close)
         self.doors.open("redis", "127.0.0.1", 0, RedisConnection)
-        (self._door,) = self.doors._doors.values()
-        self._door.listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65_536)
+        ((self._door, self._listener),) = self.doors.tcp.listeners.items()
+        self._listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65_536)
         self.driver = Driver(self.hand.node, self, self, self._look)
         self.now = 1_000
         self.commits = True
@@ -74,7 +75,7 @@ class ServedNode(ExitStack):
         """A client that the node has let in or turned away. The kernel holds little for it."""
         client, door = self.enter_context(socket.socket()), self._door
         client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16_384)
-        client.connect(door.listener.getsockname())
+        client.connect(self._listener.getsockname())
         client.setblocking(False)
         before = door.accepted + door.rejected
         self.until(lambda: door.accepted + door.rejected > before)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kvnode.sim.world.door import GuestWire
+from kvnode.sim.world.wires import GuestWire
 from kvnode.sim.world.world import World
 
 

@@ -1,25 +1,38 @@
-"""The state of one front door, and of one connection to it.
+"""The state of one port, and of one connection to it.
 
-Promises: a connection's bytes are counted at its door. Never: reads or writes a socket (`doors.py` does).
+Promises: a connection's bytes are counted at its port. Never: reads or writes a socket (`ports.py` does).
 """
 
 from __future__ import annotations
 
-import selectors
-import socket
 from collections.abc import Callable
+from typing import Protocol
 
 from kvnode import config
 from kvnode.core.metering.counts import PortCounts
 from kvnode.fronts.common.connection import Connection, Visitor
 from kvnode.fronts.common.desk import Desk
 from kvnode.fronts.common.lookups import Lookups
+from kvnode.fronts.ports.fanout import ChunkQueue
 from kvnode.protocol.messages import DoorView
 from kvnode.protocol.types import ClientId, Millis
-from kvnode.shell.fanout import ChunkQueue
 
-IN, OUT = selectors.EVENT_READ, selectors.EVENT_WRITE
-"""The same numbers as ZeroMQ's POLLIN and POLLOUT."""
+IN, OUT = 1, 2
+"""The events of a socket: the same numbers as in `selectors`, and as ZeroMQ's POLLIN and POLLOUT."""
+Endpoint = tuple[str, int]
+"""A host and a port."""
+
+
+class Socket(Protocol):
+    """The node's end of a connection. Both methods raise `BlockingIOError` where they would wait, and
+    another `OSError` if the client has gone.
+    """
+
+    def recv(self, size: int, /) -> bytes:
+        """Up to so many bytes; none after the client has closed its side."""
+
+    def send(self, data: bytes | bytearray, /) -> int:
+        """Hand over as many bytes as there is room for, and return their number."""
 
 
 def address_text(host: str, port: int) -> str:
@@ -27,22 +40,18 @@ def address_text(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-class Door:
+class Port:
     """Where clients of one protocol come in."""
 
     def __init__(
-        self,
-        protocol: str,
-        listener: socket.socket,
-        speaks: Callable[[int], Connection],
-        address: str,
+        self, protocol: str, speaks: Callable[[int], Connection], desk: type[Desk], address: str
     ) -> None:
         """`speaks` makes the protocol machine of a connection from its number."""
         self.protocol = protocol
-        self.listener = listener
         self.address = address
         """Where its clients reach it."""
         self.speaks = speaks
+        self.desk = desk
         self.connections = 0
         self.accepted = self.rejected = 0
         """Connections since the boot."""
@@ -68,7 +77,7 @@ class Door:
 
     @property
     def view(self) -> DoorView:
-        """This door, for reports."""
+        """This port, for reports."""
         return DoorView(
             protocol=self.protocol,
             address=self.address,
@@ -78,26 +87,26 @@ class Door:
         )
 
 
-class Guest:
+class PortClient:
     """One connection."""
 
     __slots__ = (
-        "backlog", "barred", "closes", "desk", "door", "ended", "events", "heard_at", "input_bytes",
-        "moved_at", "name", "out", "paused", "peer", "queue", "since", "socket", "throttled", "usage",
-        "withheld",
+        "backlog", "barred", "closes", "desk", "ended", "events", "heard_at", "input_bytes", "moved_at",
+        "name", "out", "overdue_bytes", "paused", "peer", "port", "progress_at", "queue", "since",
+        "socket", "throttled", "usage", "withheld",
     )  # fmt: skip
 
     def __init__(
-        self, connection: socket.socket, name: ClientId, desk: Desk, door: Door, now: Millis
+        self, socket: Socket, peer: Endpoint, name: ClientId, desk: Desk, port: Port, now: Millis
     ) -> None:
         self.since = now
-        self.peer = ("", 0)
+        self.peer = peer
         """The host and the port of the client."""
-        self.socket = connection
+        self.socket = socket
         self.name = name
         self.desk = desk
         self.usage = desk.connection.usage
-        self.door = door
+        self.port = port
         self.out = bytearray()
         """Replies that the client has not taken yet."""
         self.queue: ChunkQueue | None = None
@@ -114,14 +123,19 @@ class Guest:
         """When it last took or sent anything."""
         self.heard_at = now
         """When it last sent anything."""
+        self.progress_at = now
+        """When its work began, or last went on (`overdue.py`)."""
+        self.overdue_bytes = 0
+        """So many further bytes may stand between overdue input and the client's close."""
         self.withheld = False
-        """Whether its replies wait until it has stopped sending (`fronts/common/barrier.py`)."""
+        """Whether its replies and commands wait until it has stopped sending: for a barrier
+        (`common/barrier.py`), or while it is read ahead (`overdue.py`)."""
         self.barred = 0
         """The bytes at the head of `backlog` that it has sent without knowing of a refused read."""
-        self.events = IN
+        self.events = 0
         """What its socket is watched for; 0 while it is not, and once it is closed."""
         self.ended = False
-        """Whether the client has closed its side."""
+        """Whether the client has closed its side, or the connection is closed."""
         self.closes = False
         """Whether the connection ends once the replies have left."""
 
@@ -156,17 +170,13 @@ class Guest:
         """Whether it has more replies to take than a client that reads has, or cannot take any."""
         return self.withheld or self.unsent > config.UNSENT_BYTES_MAX
 
-    def visitor(self, now: Millis) -> Visitor:
+    def visitor(self, now: Millis, theirs: Endpoint, own: Endpoint, descriptor: int) -> Visitor:
         """This connection, for CLIENT LIST."""
-        try:
-            ends = self.socket.getpeername()[:2], self.socket.getsockname()[:2]
-        except OSError:
-            ends = ("gone", 0), ("gone", 0)
         return Visitor(
             connection=self.desk.connection,
-            address=address_text(*ends[0]),
-            own_address=address_text(*ends[1]),
-            descriptor=self.socket.fileno(),
+            address=address_text(*theirs),
+            own_address=address_text(*own),
+            descriptor=descriptor,
             age_ms=int(now - self.since),
             idle_ms=int(max(0, now - self.moved_at)),
             unsent_bytes=self.unsent,

@@ -1,0 +1,72 @@
+"""Commands that have waited for so long that their client may have given up.
+
+Promises: a write that has waited for `FRONT_TIMEOUT_MS` does not begin if its client has closed. That client
+may have written again through another node, and the old write would replace the new one. Never: refuses a
+command only because its client has closed. Scripts send their commands and close without waiting.
+
+A connection *makes progress* when the node answers one of its commands, or goes on with its input. So a long
+pipeline is not overdue while its commands are answered. After a gap in that progress, or a stall of the node:
+
+    the socket has                   the connection
+    the client's close               is abandoned: its next write is refused, and all behind it (`desk.py`)
+    few unread bytes, and no close   goes on: the close would have fitted in
+    many unread bytes                is read ahead, and begins no command until its client is quiet
+
+A close waits in the client's kernel behind the bytes for which this node's socket has no room. Reading ahead
+finds it. That ends early if unread bytes take too much memory, and the close is then looked for before each step.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from kvnode import config
+from kvnode.fronts.ports.clients import PortClient
+from kvnode.fronts.ports.sockets import Sockets
+from kvnode.protocol.types import Millis
+
+
+class OverdueInput:
+    """The rule above, for the connections of one node."""
+
+    def __init__(self, sockets: Sockets, read_ahead: Callable[[PortClient], None]) -> None:
+        self._sockets = sockets
+        self._read_ahead = read_ahead
+        self.abandoned = 0
+        """Connections since the boot."""
+
+    def on_progress(self, client: PortClient, now: Millis) -> None:
+        """Something is about to go on for a connection that had work."""
+        if now - client.progress_at >= config.FRONT_TIMEOUT_MS:
+            self.on_overdue(client)
+        client.progress_at = now
+
+    def on_overdue(self, client: PortClient) -> None:
+        """Whatever a client has sent may have waited for too long."""
+        if self.has_left(client):
+            self._abandon(client)
+        elif self._sockets.unread_bytes(client) >= config.HIDES_CLOSE_BYTES:
+            client.overdue_bytes = config.READ_AHEAD_BYTES_MAX
+            self._read_ahead(client)
+
+    def before_step(self, client: PortClient) -> None:
+        """A connection with `overdue_bytes` is served: look for its close."""
+        connection = client.desk.connection
+        if self.has_left(client):
+            self._abandon(client)
+        elif connection.idle and not (
+            client.withheld
+            or client.backlog
+            or connection.unfinished_bytes
+            or self._sockets.unread_bytes(client)
+        ):
+            client.overdue_bytes = 0
+
+    def has_left(self, client: PortClient) -> bool:
+        """Whether a client is seen to have closed its side."""
+        return client.ended or self._sockets.has_hung_up(client)
+
+    def _abandon(self, client: PortClient) -> None:
+        self.abandoned += not client.desk.abandoned
+        client.desk.abandoned = True
+        client.overdue_bytes = 0
