@@ -21,6 +21,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Protocol
 
+from kvnode import config
 from kvnode.core.admission.stopping import Stopping
 from kvnode.core.node import Node
 from kvnode.core.state.outbox import Sends, Turn
@@ -67,6 +68,7 @@ class Driver:
         """Acks of earlier turns, with the turn that must be durable first."""
         self._submitted = 0
         self._submitted_at_stop = 0
+        self._lags_until: Millis = 0
         self._fence: int | None = None
         """The fence of a snapshot that the last turn began with (`operations/snapshot.py`)."""
         self.lost: list[NodeId] = []
@@ -158,6 +160,14 @@ class Driver:
             self.lost += self.wires.send(due.items())
         if writes:
             self.disk.submit(turn.number, turn.writes, turn.aside)
+
+    def note_lag(self, now: Millis) -> None:
+        """After a turn: have large requests admitted one at a time while they hold up the small ones."""
+        local, commits = self.node.local, self._commits
+        oldest = min(local.waiting_since or local.now, commits[0][1] if commits else local.now)
+        if now - oldest > config.LAG_MS:
+            self._lags_until = now + config.LAGGING_MS
+        local.memory.lagging = now < self._lags_until
 
     def _committed(self, durable: int) -> Sends:
         """The acks whose commit has returned. Before that, tell the node of peers that were lost."""

@@ -18,7 +18,7 @@ from kvnode import config
 from kvnode.fronts.common.connection import Connection
 from kvnode.fronts.common.desk import Tell
 from kvnode.fronts.memcached.tally import Tally
-from kvnode.fronts.ports.clients import IN, Endpoint, Port, PortClient, Socket, address_text
+from kvnode.fronts.ports.clients import IN, Endpoint, PortClient, ProtocolPort, Socket, address_text
 from kvnode.fronts.ports.ports import Ports
 from kvnode.fronts.protocols import DESKS
 from kvnode.protocol.eventtype import Occurrence
@@ -77,7 +77,7 @@ class TcpSockets:
         own = getattr(self._selector, "fileno", None)
         self._descriptor: list[tuple[int, int]] = [(own(), IN)] if own is not None else []
         """That of epoll or kqueue; empty on a system that has neither."""
-        self.listeners: dict[Port, socket.socket] = {}
+        self.listeners: dict[ProtocolPort, socket.socket] = {}
         self._limit = DescriptorLimit()
         self._warn_at: Millis = 0
         """Before this time no further warning about connections is given."""
@@ -88,10 +88,12 @@ class TcpSockets:
         """What the loop has to poll: descriptors, each with its events."""
         return self._descriptor or [(k.fd, k.events) for k in self._selector.get_map().values()]
 
-    def ready(self) -> list[tuple[Port | PortClient, int]]:
+    def ready(self) -> list[tuple[ProtocolPort | PortClient, int]]:
         return [(key.data, events) for key, events in self._selector.select(0)]
 
-    def accept(self, port: Port, clients: int, now: Millis) -> tuple[Socket, Endpoint] | None:
+    def accept(
+        self, port: ProtocolPort, clients: int, now: Millis
+    ) -> tuple[Socket, Endpoint] | None:
         try:
             connection, address = self.listeners[port].accept()
         except OSError as error:
@@ -111,7 +113,7 @@ class TcpSockets:
             tune(connection)
         return connection, address[:2]
 
-    def secure(self, port: Port, plain: Socket, connection: Connection) -> Socket | None:
+    def secure(self, port: ProtocolPort, plain: Socket, connection: Connection) -> Socket | None:
         if self._admit is None:
             return plain
         tcp = cast("socket.socket", plain)
@@ -121,7 +123,7 @@ class TcpSockets:
             tcp.close()
             return None
 
-    def listen(self, port: Port, *, watched: bool) -> None:
+    def listen(self, port: ProtocolPort, *, watched: bool) -> None:
         if watched:
             self._selector.register(self.listeners[port].fileno(), IN, port)
         else:
@@ -199,7 +201,7 @@ class Doors(Ports):
         """
         listener = listener_at(host, port)
         address = advertised or address_text(*listener.getsockname()[:2])
-        opened = Port(protocol, speaks, DESKS[protocol], address)
+        opened = ProtocolPort(protocol, speaks, DESKS[protocol], address)
         self.tcp.listeners[opened] = listener
         self.add_port(opened)
 

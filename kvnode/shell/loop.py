@@ -77,7 +77,6 @@ class Loop:
         self._durable = 0
         self._look_at_engine = 0.0
         self._wake_at: Millis = 0.0
-        self._lags_until: Millis = 0.0
         self._doors = doors
         if doors is not None:
             doors.attach(self._local)
@@ -184,21 +183,13 @@ class Loop:
         self._local.turns.record(took_us)
         self._local.budget.busy_us += took_us
         if self._local.memory.unanswered or self._local.memory.lagging:
-            self._note_lag(now, now + took_us / 1000)
+            self._driver.note_lag(now + took_us / 1000)
         if not listen:
             self._local.waiting_since = 0
         if self.recorder is not None and now >= self.recorder.due:
             self._sockets.send(self.recorder.tend())
         if self._local.events.number != self._told:
             self._tell_events()
-
-    def _note_lag(self, began: Millis, now: Millis) -> None:
-        """Have large requests admitted one at a time while they hold up the small ones."""
-        local, commits = self._local, self._local.activity.stalls.commits
-        oldest = min(local.waiting_since or began, commits[0][1] if commits else began)
-        if now - oldest > config.LAG_MS:
-            self._lags_until = now + config.LAGGING_MS
-        local.memory.lagging = now < self._lags_until
 
     def _run_scripts(self, *, readable: bool) -> None:
         """Give the Lua process the node's jobs, and the node the results, for its next turn."""

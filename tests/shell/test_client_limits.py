@@ -10,6 +10,8 @@ from pathlib import Path
 from random import Random
 from unittest.mock import patch
 
+import pytest
+
 from kvnode import config
 from kvnode.protocol.events import FILES_RUNNING_OUT, SLOW_SUBSCRIBERS_CLOSED
 from tests.conftest import eventually
@@ -98,3 +100,30 @@ def test_leaked_connections_leave_room_for_kvctl_and_the_lua_process(tmp_path: P
         leaked[0].sendall(b'EVAL "return 7" 0\r\n')
         assert leaked[0].recv(100) == b":7\r\n"
         assert eventually(lambda: says(nodes.log("n1"), FILES_RUNNING_OUT))
+
+
+@pytest.mark.parametrize("sets", [1, 40], ids=["within the socket", "beyond the socket"])
+def test_a_write_that_lay_in_a_real_socket_during_a_stall_is_refused_after_a_close(sets) -> None:
+    with ServedNode() as node:
+        with node.connect() as client:
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 20)
+            client.sendall(b"SET k %b\r\n" % (b"x" * 5_000) * sets)
+        node.now += config.FRONT_TIMEOUT_MS
+        node.until(lambda: not node.doors.clients)
+        assert node.ask(b"EXISTS k") == b":0"
+        assert node.doors.counters()["connections_abandoned"] == 1
+
+
+def test_so_is_one_that_has_waited_for_a_descriptor() -> None:
+    with ServedNode() as node:
+        node.turn()
+        host, port = node.doors.views()[0].address.split(":")
+        with patch.object(socket.socket, "accept", side_effect=OSError(errno.EMFILE, "")) as accept:
+            with socket.create_connection((host, int(port))) as client:
+                client.sendall(b"SET k late\r\n")
+            node.until(lambda: accept.called)
+            overdue_at = node.now + config.FRONT_TIMEOUT_MS
+            node.until(lambda: node.now > overdue_at)
+        node.until(lambda: node.doors.counters()["connections_abandoned"])
+        node.until(lambda: not node.doors.clients)
+        assert node.ask(b"EXISTS k") == b":0"

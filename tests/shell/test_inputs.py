@@ -1,5 +1,7 @@
 """What clients are still sending counts for the node's budget of memory."""
 
+from contextlib import suppress
+
 import pytest
 
 from kvnode import config
@@ -106,3 +108,75 @@ def test_a_memcached_client_is_told_why_its_connection_ends():
     due = connection.take()
     assert due.closes and due.output.startswith(b"SERVER_ERROR out of memory")
     assert not (due.questions or connection.unfinished_bytes)
+
+
+LARGE_SET = pack_command([b"MSET", *[b"k", bytes(9_000)] * 100])
+
+
+@pytest.mark.parametrize(
+    "before", [LARGE_SET, b"MULTI\r\n" + SET * 100 + b"EXEC\r\n"], ids=["command", "multi"]
+)
+@pytest.mark.parametrize("pop", [b"BLPOP queue 0\r\n", b"XREAD BLOCK 0 STREAMS queue $\r\n"])
+def test_a_worker_gives_back_the_memory_of_a_large_result_when_it_blocks(node, before, pop):
+    with node.connect() as worker:
+        reply(node, worker, before + pop, b"+OK\r\n")
+        assert not node.pool.used
+    node.until(lambda: not node.doors.clients)
+
+
+def test_a_large_command_behind_a_blocking_pop_waits_in_its_socket(node):
+    worker, rest = node.connect(), bytearray(b"BLPOP queue 0\r\n" + LARGE_SET)
+    (client,) = node.doors.clients.values()
+
+    def send_more():
+        with suppress(BlockingIOError):
+            del rest[: worker.send(rest)]
+
+    node.until(lambda: send_more() or client.throttled)
+    assert not node.pool.used
+
+    assert node.ask(b"RPUSH queue job") == b":1"
+    node.until(lambda: send_more() or not rest)
+    assert node.read(worker, b"+OK\r\n").endswith(b"job\r\n+OK\r\n")
+
+
+def test_a_blocked_client_that_is_not_read_is_closed_when_it_leaves(node):
+    with node.connect() as worker:
+        node.write(worker, b"BLPOP queue 0\r\n" + SET * 15)
+        (client,) = node.doors.clients.values()
+        assert client.throttled
+    node.until(lambda: not node.doors.clients)
+
+
+def test_a_silent_client_does_not_keep_a_command_from_exceeding_the_pool(node):
+    silent = open_multi(node)
+    node.now += 2 * config.INPUT_SILENT_MS
+    huge = pack_command([b"MSET", *[b"k", bytes(9_000)] * 400])
+    assert reply(node, node.connect(), huge) == b"+OK\r\n"
+    assert reply(node, silent, b"EXEC\r\n").startswith(b"*15")
+
+
+@pytest.mark.parametrize(
+    "read",
+    [
+        pack_command([b"HMGET", b"inbox", *[bytes(9_000)] * 400]),
+        b"MULTI\r\nHGETALL inbox\r\n" + SET * 400 + b"EXEC\r\n",
+    ],
+    ids=["command", "multi"],
+)
+def test_a_read_that_is_dropped_bars_the_delete_behind_it(node, read, monkeypatch):
+    monkeypatch.setattr(config, "INPUT_SILENT_MS", config.FOREVER_MS)
+    monkeypatch.setattr(config, "BARRIER_QUIET_MS", 1_000)
+    assert node.ask(b"HSET inbox letter unread") == b":1"
+    open_multi(node)
+    replies = reply(node, node.connect(), read + b"DEL inbox\r\nPING\r\n", b"+PONG\r\n")
+    assert b"request_memory_bytes" in replies and b"could not read the key" in replies
+    assert node.ask(b"HLEN inbox") == b":1"
+
+
+def test_a_transaction_that_is_too_long_bars_the_delete_behind_it(node, monkeypatch):
+    monkeypatch.setattr(config, "QUEUED_MAX", 2)
+    assert node.ask(b"HSET inbox letter unread") == b":1"
+    data = b"MULTI\r\n" + b"HGETALL inbox\r\n" * 3 + b"EXEC\r\nDEL inbox\r\nPING\r\n"
+    assert b"-EXECABORT" in reply(node, node.connect(), data, b"+PONG\r\n")
+    assert node.ask(b"HLEN inbox") == b":1"

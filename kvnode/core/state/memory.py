@@ -182,7 +182,7 @@ class MemoryBudget:
         self.unread = 0
         """The bytes that clients have not taken yet. The loop sets it."""
         self.lagging = False
-        """Whether a turn, a commit or the inbox was slow a moment ago. The shell sets it."""
+        """Whether a turn, a commit or the inbox was slow a moment ago. The driver sets it."""
         self.unanswered: dict[RequestId, Millis] = {}
         """Holder -> when it first got memory. The oldest first."""
         self.waits = self.refusals = 0

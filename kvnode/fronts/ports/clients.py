@@ -40,7 +40,7 @@ def address_text(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-class Port:
+class ProtocolPort:
     """Where clients of one protocol come in."""
 
     def __init__(
@@ -97,7 +97,13 @@ class PortClient:
     )  # fmt: skip
 
     def __init__(
-        self, socket: Socket, peer: Endpoint, name: ClientId, desk: Desk, port: Port, now: Millis
+        self,
+        socket: Socket,
+        peer: Endpoint,
+        name: ClientId,
+        desk: Desk,
+        port: ProtocolPort,
+        now: Millis,
     ) -> None:
         self.since = now
         self.peer = peer

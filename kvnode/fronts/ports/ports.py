@@ -25,7 +25,15 @@ from kvnode.core.state.local import Local
 from kvnode.fronts.common.connection import Visitor
 from kvnode.fronts.common.desk import Tell
 from kvnode.fronts.common.oversized import Oversized
-from kvnode.fronts.ports.clients import IN, OUT, Endpoint, Port, PortClient, Socket, address_text
+from kvnode.fronts.ports.clients import (
+    IN,
+    OUT,
+    Endpoint,
+    PortClient,
+    ProtocolPort,
+    Socket,
+    address_text,
+)
 from kvnode.fronts.ports.fanout import ChunkQueue, SharedChunks
 from kvnode.fronts.ports.inputs import InputMemory
 from kvnode.fronts.ports.overdue import OverdueInput
@@ -46,9 +54,9 @@ class Ports:
 
     def __init__(self, sockets: Sockets, rng: Random, tell: Tell) -> None:
         self._sockets = sockets
-        self._selected: list[tuple[Port | PortClient, int]] = []
+        self._selected: list[tuple[ProtocolPort | PortClient, int]] = []
         """Sockets that are ready, and did not fit into the last turn."""
-        self.ports: dict[str, Port] = {}
+        self.ports: dict[str, ProtocolPort] = {}
         """By protocol."""
         self.clients: dict[ClientId, PortClient] = {}
         self.bugs: list[Exception] = []
@@ -72,9 +80,9 @@ class Ports:
         """What follows from answers, for the node's next turn."""
         self._failed_accepts = 0
         """How often there was no descriptor for a new connection."""
-        self._unaccepted: dict[Port, Millis] = {}
+        self._unaccepted: dict[ProtocolPort, Millis] = {}
         """Ports at which connections may wait to be accepted, and since when."""
-        self._resting: dict[Port, Millis] = {}
+        self._resting: dict[ProtocolPort, Millis] = {}
         """Those of them that are not watched, and until when."""
         self._listened_at: Millis = -config.FRONT_TIMEOUT_MS
         """When the node last looked at its sockets; negative before its first turn."""
@@ -117,7 +125,7 @@ class Ports:
         self._inputs = InputMemory(local.memory, self._sockets, self._resume_soon)
         self._read_ahead_room = local.memory.limit // 4
 
-    def add_port(self, port: Port) -> None:
+    def add_port(self, port: ProtocolPort) -> None:
         """Accept the connections of a port."""
         self.ports[port.protocol] = port
         self.counts[port.protocol] = port.counts
@@ -391,7 +399,7 @@ class Ports:
             if room < 0:
                 self._selected = ready[ready.index((client, events)) :]
                 break
-            if isinstance(client, Port):
+            if isinstance(client, ProtocolPort):
                 self._accept(client, now)
                 continue
             if events != IN and client.events & OUT:
@@ -418,7 +426,7 @@ class Ports:
                 self._sockets.listen(port, watched=True)
             self._accept(port, now)
 
-    def _accept(self, port: Port, now: Millis) -> None:
+    def _accept(self, port: ProtocolPort, now: Millis) -> None:
         if port in self._resting:
             return
         for _ in range(config.TURN_ACCEPTS_MAX):
@@ -439,7 +447,7 @@ class Ports:
             else:
                 self._add_client(port, *accepted, now)
 
-    def _add_client(self, port: Port, plain: Socket, peer: Endpoint, now: Millis) -> None:
+    def _add_client(self, port: ProtocolPort, plain: Socket, peer: Endpoint, now: Millis) -> None:
         self._number += 1
         connection = port.speaks(self._number)
         connection.port = port.counts

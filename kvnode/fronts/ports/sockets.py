@@ -8,27 +8,29 @@ from __future__ import annotations
 from typing import Protocol
 
 from kvnode.fronts.common.connection import Connection
-from kvnode.fronts.ports.clients import Endpoint, Port, PortClient, Socket
+from kvnode.fronts.ports.clients import Endpoint, PortClient, ProtocolPort, Socket
 from kvnode.protocol.types import Millis
 
 
 class Sockets(Protocol):
     """The listeners and the connections of one node."""
 
-    def ready(self) -> list[tuple[Port | PortClient, int]]:
+    def ready(self) -> list[tuple[ProtocolPort | PortClient, int]]:
         """Those that have events for which they are watched, each with its events."""
 
-    def accept(self, port: Port, clients: int, now: Millis) -> tuple[Socket, Endpoint] | None:
+    def accept(
+        self, port: ProtocolPort, clients: int, now: Millis
+    ) -> tuple[Socket, Endpoint] | None:
         """The next connection of a port, and its client's end. None if it was turned away, because
         there is no room for it beside so many clients.
 
         Raises `BlockingIOError` if nobody waits, and another `OSError` if no descriptor is left.
         """
 
-    def secure(self, port: Port, socket: Socket, connection: Connection) -> Socket | None:
+    def secure(self, port: ProtocolPort, socket: Socket, connection: Connection) -> Socket | None:
         """Give a new connection its login, and return the socket to use. None if the client has gone."""
 
-    def listen(self, port: Port, *, watched: bool) -> None:
+    def listen(self, port: ProtocolPort, *, watched: bool) -> None:
         """Begin or cease to watch a port for new connections."""
 
     def watch(self, client: PortClient, events: int) -> None:

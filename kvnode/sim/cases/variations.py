@@ -126,7 +126,7 @@ def _with_sizes(rng: Random, case: Case) -> Case:
             )
         case 4 if CONNECTIONS in case.workloads:
             return replace(
-                case, large_commands=True, request_memory_bytes=rng.choice((8, 12)) << 20
+                case, large_commands=True, request_memory_bytes=rng.choice((8, 12, 12)) << 20
             )
     return case
 

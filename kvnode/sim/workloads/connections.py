@@ -33,18 +33,21 @@ from kvnode.sim.world.wires import GuestWire
 CLIENTS, PIPELINES, STEPS_MAX = 5, 3, 3
 """Each client sends so many pipelines, of up to so many steps."""
 FIELD, PAD = b"v", b"x" * 8_000
-PADS = (0, 0, 20, 25, 50, 175)
+PADS = (0, 0, 20, 25, 60, 250)
 """How many of those a command has, in a seed with large commands."""
 QUEUE = b"connections:queue"
 """The list on which clients wait. It stays empty."""
 STALL_EACH, STALL_MS = 6, (2_000, 28_000)
 """In one of so many seeds with faults, a node stands still for longer than its clients wait."""
-TIMEOUTS_MS, PATIENT_MS = (300, 1_000, 3_000), 30_000
-SLOW_PIECES, SLOW_GAP_MS = (2, 22), (700, 1_500)
-REWRITES_MAX = 4
+TIMEOUTS_MS, PATIENT_MS = (300, 1_000, 3_000), 8_000
+SLOW_PIECES, SLOW_GAP_MS = (2, 20), (700, 2_200)
+SLOW_MS_MAX = 24_000
+LAST_PIPELINE_MS, LAST_REWRITE_MS = 4_000, 45_000
+"""After so long beyond the planned end of a run, no pipeline and no rewrite begins."""
+REWRITES_MAX = 3
 
 
-class Step(Struct):
+class ClientStep(Struct):
     """One command or transaction on a client's key."""
 
     commands: list[Words]
@@ -73,8 +76,9 @@ class ConnectionClients(Workload):
     def __init__(self, run: RunContext) -> None:
         super().__init__(run)
         case = self.case
+        self._ends_ms = self.world.now_ms + case.lasts_ms
         self._numbers = count(1)
-        self._writes: dict[bytes, list[Step]] = {}
+        self._writes: dict[bytes, list[ClientStep]] = {}
         self._idle: list[GuestWire] = []
         stalls = [f for f in case.faults if f.kind == "pause" and f.lasts_ms >= STALL_MS[0]]
         self._home = stalls[0].nodes[0] if stalls else f"n{self.rng.randint(1, case.nodes)}"
@@ -109,21 +113,21 @@ class ConnectionClients(Workload):
     def _pads(self) -> list[bytes]:
         return [PAD] * (self.rng.choice(PADS) if self.case.large_commands else 0)
 
-    def _write(self, key: bytes, pads: list[bytes]) -> Step:
+    def _write(self, key: bytes, pads: list[bytes]) -> ClientStep:
         value = b"%d" % next(self._numbers)
         pairs = [word for each in (*pads, value) for word in (FIELD, each)]
-        step = Step([(b"HSET", key, *pairs)], value=value, sent_ms=self.world.now_ms)
+        step = ClientStep([(b"HSET", key, *pairs)], value=value, sent_ms=self.world.now_ms)
         self._writes[key].append(step)
         return step
 
-    def _step(self, key: bytes, *, may_block: bool) -> Step:
+    def _step(self, key: bytes, *, may_block: bool) -> ClientStep:
         kinds = ("write", "read", "transaction", "echo", "pop")
         pads = self._pads()
         match self.rng.choices(kinds, (5, 3, 2, 1, may_block))[0]:
             case "write":
                 return self._write(key, pads)
             case "read":
-                return Step([(b"HMGET", key, FIELD, *pads)], reads=True)
+                return ClientStep([(b"HMGET", key, FIELD, *pads)], reads=True)
             case "transaction":
                 step = self._write(key, [])
                 reads = [(b"HEXISTS", key, each) for each in (FIELD, *pads)]
@@ -131,13 +135,13 @@ class ConnectionClients(Workload):
                 step.reads = True
                 return step
             case "echo":
-                return Step([(b"ECHO", b"".join(pads))])
-        return Step([(b"BLPOP", QUEUE, b"0.05")])
+                return ClientStep([(b"ECHO", b"".join(pads))])
+        return ClientStep([(b"BLPOP", QUEUE, b"0.05")])
 
     # ---- how they send it ------------------------------------------------------------------
 
     def _rest(self, key: bytes, wire: GuestWire | None, pipelines: int) -> None:
-        if pipelines:
+        if pipelines and self.world.now_ms < self._ends_ms + LAST_PIPELINE_MS:
             rest_ms = self.rng.uniform(0, self.case.lasts_ms / PIPELINES)
             self.after(rest_ms, self._begin, key, wire, pipelines - 1)
         elif wire is not None:
@@ -158,9 +162,9 @@ class ConnectionClients(Workload):
             return
         is_script = not rng.randrange(5)
         steps = [self._step(key, may_block=not is_script) for _ in range(rng.randint(1, STEPS_MAX))]
-        is_slow = self.case.large_commands and not rng.randrange(5)
+        is_slow = self.case.large_commands and not rng.randrange(4)
         slow_step = rng.randrange(len(steps)) if is_slow else None
-        pipeline = Pipeline(wire, steps, partial(self._on_replies, key, pipelines, slow_step))
+        pipeline = SentPipeline(wire, steps, partial(self._on_replies, key, pipelines, slow_step))
         self.pending += 1
         if not (pipelines or is_script) and rng.randrange(2):
             self._become_worker(pipeline)
@@ -175,14 +179,14 @@ class ConnectionClients(Workload):
         timeout_ms = rng.choice(TIMEOUTS_MS) if impatient else PATIENT_MS
         timeline.after(tenths(sent_ms + timeout_ms), pipeline.give_up)
 
-    def _become_worker(self, pipeline: Pipeline) -> None:
+    def _become_worker(self, pipeline: SentPipeline) -> None:
         """End a pipeline with a pop that waits for ever, and perhaps a command behind that."""
         self.world.happened["idle workers"] += 1
         commands: list[Words] = [(b"BLPOP", QUEUE, b"0"), (b"ECHO", b"".join(self._pads()))]
         unanswered = commands[: self.rng.choice((1, 1, 2))]
         pipeline.parts[-1] += b"".join(pipeline.wire.expect(unanswered, lambda _: None))
 
-    def _send(self, pipeline: Pipeline, slow_step: int | None) -> float:
+    def _send(self, pipeline: SentPipeline, slow_step: int | None) -> float:
         """Send all at once, or with pauses in the middle of one step. Returns how long that takes."""
         data, cuts = b"".join(pipeline.parts), []
         if slow_step is not None:
@@ -191,12 +195,13 @@ class ConnectionClients(Workload):
             cuts = sorted(self.rng.sample(inside, min(len(inside), self.rng.randint(*SLOW_PIECES))))
         at_ms = 0.0
         for start, end in zip([0, *cuts], [*cuts, len(data)], strict=True):
-            at_ms += self.rng.uniform(*SLOW_GAP_MS) if start else 0
+            if start:
+                at_ms = min(at_ms + self.rng.uniform(*SLOW_GAP_MS), SLOW_MS_MAX)
             self.world.timeline.after(tenths(at_ms), pipeline.write, data[start:end])
         return at_ms
 
     def _on_replies(
-        self, key: bytes, pipelines: int, slow_step: int | None, pipeline: Pipeline
+        self, key: bytes, pipelines: int, slow_step: int | None, pipeline: SentPipeline
     ) -> None:
         """All steps are answered, or their connection has ended."""
         self.pending -= 1
@@ -210,7 +215,7 @@ class ConnectionClients(Workload):
             wait_ms = config.ABANDONED_WRITE_MS + place * config.FRONT_TIMEOUT_MS
             step.over_ms = self.world.now_ms + wait_ms
         if writes := [step for step in unknown if step.value]:
-            if self._rewrites:
+            if self._rewrites and writes[-1].over_ms < self._ends_ms + LAST_REWRITE_MS:
                 self.after(
                     writes[-1].over_ms - self.world.now_ms + 1, self._rewrite, key, REWRITES_MAX
                 )
@@ -230,7 +235,7 @@ class ConnectionClients(Workload):
 
     # ---- the claims ------------------------------------------------------------------------
 
-    def _check_barrier(self, key: bytes, steps: list[Step], slow_step: int | None) -> None:
+    def _check_barrier(self, key: bytes, steps: list[ClientStep], slow_step: int | None) -> None:
         """The manual promises it only until the client pauses."""
         is_barred = False
         for place, step in enumerate(steps):
@@ -260,9 +265,9 @@ class ConnectionClients(Workload):
             if writes:
                 self._check_value(key, writes, self.request(SIZES_DATABASE, (b"HGET", key, FIELD)))
 
-    def _check_value(self, key: bytes, writes: list[Step], value: object) -> None:
+    def _check_value(self, key: bytes, writes: list[ClientStep], value: object) -> None:
         acknowledged = [step for step in writes if not step.has_failed]
-        last = acknowledged[-1] if acknowledged else Step([])
+        last = acknowledged[-1] if acknowledged else ClientStep([])
         unknown = next((step for step in writes if step.is_unknown and step.value == value), None)
         if unknown is None and value != last.value:
             self.fail(
@@ -275,11 +280,11 @@ class ConnectionClients(Workload):
             self.fail("abandoned_in_time", key, text)
 
 
-class Pipeline:
+class SentPipeline:
     """Steps that a client sends without waiting for their replies."""
 
     def __init__(
-        self, wire: GuestWire, steps: list[Step], then: Callable[[Pipeline], None]
+        self, wire: GuestWire, steps: list[ClientStep], then: Callable[[SentPipeline], None]
     ) -> None:
         """`then` is called once all are answered, or the connection has ended."""
         self.wire = wire
@@ -310,7 +315,7 @@ class Pipeline:
         if self._unanswered:
             self.wire.leave()
 
-    def _on_reply(self, step: Step, reply: Any) -> None:
+    def _on_reply(self, step: ClientStep, reply: Any) -> None:
         """The last reply of a step stands for all of it."""
         errors = (
             [each for each in reply if isinstance(each, ErrorReply)] if type(reply) is list else []

@@ -21,7 +21,7 @@ from kvnode.fronts.common.asking import Ask
 from kvnode.fronts.common.connection import Connection
 from kvnode.fronts.dynamodb.connection import HttpConnection, HttpDoor
 from kvnode.fronts.memcached.connection import MemcachedConnection
-from kvnode.fronts.ports.clients import Port
+from kvnode.fronts.ports.clients import ProtocolPort
 from kvnode.fronts.ports.ports import Ports
 from kvnode.fronts.protocols import DESKS
 from kvnode.fronts.redis.connection import RedisConnection
@@ -83,7 +83,7 @@ class SimDoor:
             "dynamodb": partial(HttpConnection, door=HttpDoor(self._node.encode())),
         }
         for protocol, machine in machines.items():
-            self.ports.add_port(Port(protocol, machine, DESKS[protocol], self._node))
+            self.ports.add_port(ProtocolPort(protocol, machine, DESKS[protocol], self._node))
 
     def close(self) -> None:
         """The process ends, and with it every connection."""

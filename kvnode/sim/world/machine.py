@@ -268,6 +268,8 @@ class SimNode:
             self._busy_until = now + took
             self.local.budget.busy_us += 100 * took
             self._debts.postpone(took)
+        if self.local.memory.unanswered or self.local.memory.lagging:
+            self._driver.note_lag(millis(now + took))
         if node.halt:
             return self.crash(node.halt)
         for observer in self._around.after_turn:

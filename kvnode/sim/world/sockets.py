@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import cast
 
 from kvnode.fronts.common.connection import Connection
-from kvnode.fronts.ports.clients import IN, OUT, Endpoint, Port, PortClient, Socket
+from kvnode.fronts.ports.clients import IN, OUT, Endpoint, PortClient, ProtocolPort, Socket
 from kvnode.protocol.types import Millis
 from kvnode.sim.world.costs import TurnCost
 from kvnode.sim.world.wires import GuestWire
@@ -90,10 +90,10 @@ class SimSockets:
         self.open: dict[SimSocket, None] = {}
         self._active: dict[SimSocket, None] = {}
         """Those of them that may have events."""
-        self._unaccepted: dict[Port, deque[SimSocket]] = {}
+        self._unaccepted: dict[ProtocolPort, deque[SimSocket]] = {}
         self._stopped = False
 
-    def connect(self, port: Port, socket: SimSocket) -> None:
+    def connect(self, port: ProtocolPort, socket: SimSocket) -> None:
         """A client connects."""
         if self._stopped:
             return socket.wire.close()
@@ -111,8 +111,10 @@ class SimSockets:
         """Whether `ready` would name anything."""
         return bool(self._unaccepted or (self._active and self.ready()))
 
-    def ready(self) -> list[tuple[Port | PortClient, int]]:
-        ready: list[tuple[Port | PortClient, int]] = [(port, IN) for port in self._unaccepted]
+    def ready(self) -> list[tuple[ProtocolPort | PortClient, int]]:
+        ready: list[tuple[ProtocolPort | PortClient, int]] = [
+            (port, IN) for port in self._unaccepted
+        ]
         for socket in list(self._active):
             if socket.client is not None and (events := socket.events):
                 ready.append((socket.client, events))
@@ -120,7 +122,9 @@ class SimSockets:
                 del self._active[socket]
         return ready
 
-    def accept(self, port: Port, clients: int, now: Millis) -> tuple[Socket, Endpoint] | None:
+    def accept(
+        self, port: ProtocolPort, clients: int, now: Millis
+    ) -> tuple[Socket, Endpoint] | None:
         if port not in self._unaccepted:
             raise BlockingIOError
         socket = self._unaccepted[port].popleft()
@@ -128,10 +132,10 @@ class SimSockets:
             del self._unaccepted[port]
         return socket, ("client", clients)
 
-    def secure(self, port: Port, socket: Socket, connection: Connection) -> Socket | None:
+    def secure(self, port: ProtocolPort, socket: Socket, connection: Connection) -> Socket | None:
         return socket
 
-    def listen(self, port: Port, *, watched: bool) -> None:
+    def listen(self, port: ProtocolPort, *, watched: bool) -> None:
         """There are always descriptors, so only a stop ends the watch."""
 
     def watch(self, client: PortClient, events: int) -> None:
