@@ -34,7 +34,7 @@ NO_MEMORY_NOW = Problem(
     f"TRYAGAIN {causes.NO_MEMORY()}", aborts=True, unread=True, cause=str(causes.NO_MEMORY)
 )
 ABANDONED = Problem(
-    "TRYAGAIN not carried out, because the command had to wait and its client closed the connection"
+    "ERR not carried out, because the command had to wait and its client closed the connection"
 )
 
 

@@ -318,7 +318,8 @@ class Desk:
         """On an abandoned connection: answer a question with an error if it writes, or follows a write."""
         publishes = type(question) is Publish or (type(question) is Together and question.messages)
         if publishes or writes_any(question, (ANY_KEY,), self._functions):
-            self._refuses_all = True
+            # A group is asked again in parts, and may begin with reads.
+            self._refuses_all |= not (type(question) is Together and question.grouped)
         elif not self._refuses_all or _ends_something(question):
             return False
         self._asked.pop(rid, None)

@@ -267,6 +267,8 @@ METRICS = (
              _counter("memory_waiters")),
     Declared("memory_refusals_total", "Requests refused for lack of request memory.", _counter("memory_refusals")),
     Declared("subscribers", "Connections with a subscription.", _counter("subscribers")),
+    Declared("connections_abandoned_total", "Connections that were closed while overdue commands waited.",
+             _counter("connections_abandoned")),
     Declared("subscribers_cut_off_total", "Subscribers disconnected for reading too slowly.",
              _counter("subscribers_cut_off")),
     Declared("subscriptions", "Subscribed channels and patterns.", _counter("subscriptions")),

@@ -34,6 +34,11 @@ def value(world, key="k"):
     return ask(world, "n2", f"GET {key}")[0]
 
 
+def set_commits(world, tenths):
+    for name in world.nodes:
+        world.disk(name).commit = tenths
+
+
 def stall(world, ms, act):
     world.pause("n1")
     result = act()
@@ -82,7 +87,7 @@ def test_a_script_that_comes_right_after_a_stall_is_carried_out(world):
 
 
 def test_a_long_pipeline_goes_on_after_its_close_while_it_is_answered(world):
-    world.disk("n1").commit = world.disk("n2").commit = world.disk("n3").commit = (2_000, 2_000)
+    set_commits(world, (2_000, 2_000))
     wire, began = connected(world), world.now_ms
     replies = send(wire, *["MULTI", "INCR n", "EXEC"] * 20)
     wire.hang_up()
@@ -124,11 +129,12 @@ def test_a_client_that_is_still_there_has_all_of_that_carried_out(world):
 
 def test_writes_do_not_go_on_behind_one_that_took_its_whole_deadline(world):
     wire = connected(world)
-    world.pause("n2"), world.pause("n3")
+    usual = world.disk("n1").commit
+    set_commits(world, (10 * LONG_MS, 10 * LONG_MS))
     replies = send(wire, "SET other 1", "MULTI", "SET k late", "EXEC")
     wire.hang_up()
     world.run(LONG_MS)
-    world.resume("n2"), world.resume("n3")
+    set_commits(world, usual)
     assert value(world) == b"first"
     assert replies[-1] == REFUSED
 
