@@ -44,7 +44,7 @@ from kvnode.sim.workloads.shared.plan import (
 from kvnode.sim.workloads.shared.verdict import CLOCKS
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.clock import tenths
-from kvnode.sim.world.door import GuestWire
+from kvnode.sim.world.wires import GuestWire
 
 KEY = b"mortal"
 LIST, STREAM, STRING = "list", "stream", "string"
