@@ -72,7 +72,7 @@ class LifetimeClients(Workload):
     """The clients of that key. It lies in a database of its own, or in the cache."""
 
     name = "lifetimes"
-    chance = 0.5
+    chance = 0.35
     features = (
         Feature.LARGE_COLLECTION,
         Feature.CACHE,
