@@ -61,7 +61,7 @@ def test_the_checker_notices_a_failure():
     refused = world.wait(world.put("k", "v", via="n1", mode="strong"))
 
     assert [found.claim for found in calm.failed_calls([refused])] == ["nothing_fails"]
-    assert len(list(calm.failed_commands({"answered": 9, "unsure": 1, "retries": 2}))) == 1
+    assert len(list(calm.failed_commands({"answered": 9, "unsure": 1, "watched": 2}))) == 1
 
 
 def test_a_campaign_fails_if_a_variation_never_happened(capsys):
