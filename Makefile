@@ -300,6 +300,9 @@ fuzz: setup  ## feed random input to the parsers and to real nodes
 async-client: setup  ## generate the asynchronous client
 	$(BIN)/python -m tools.make_async
 
+fault-tables: setup
+	$(BIN)/python -m tools.fault_tables
+
 # Record today's layouts of frames and stored records, after a change that keeps the promises.
 layouts: setup  ## record the layouts of messages and stored data
 	$(BIN)/python -m tests.releases.layouts

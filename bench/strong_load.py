@@ -21,7 +21,8 @@ from concurrent.futures import Future, ThreadPoolExecutor
 
 from kvctl import AsyncClient, Client, Conflict, KvError
 from kvctl.operate.nodefaults import heal, inflict, new_id
-from kvnode.protocol.faults import PARTITION, Fault
+from kvnode.protocol.faultkinds import PARTITION
+from kvnode.protocol.faults import Fault
 from kvnode.protocol.types import NodeId
 from kvnode.sim.judge.linear import ANY, RegisterOp
 from kvnode.sim.judge.search import FOREVER

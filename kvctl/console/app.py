@@ -39,7 +39,6 @@ from kvctl.console.model.asker import Asker, Mute
 from kvctl.console.model.feeds import Feed
 from kvctl.console.model.view import ClusterView
 from kvctl.console.model.writes import Writes
-from kvctl.console.orders import PARTITION
 from kvctl.console.page import Page
 from kvctl.console.screens import SCREENS, SUBPAGES
 from kvctl.console.screens.contexts import ContextsPage
@@ -71,6 +70,7 @@ from kvnode.protocol.events import (
     DEMO_STEP,
 )
 from kvnode.protocol.eventtype import Occurrence
+from kvnode.protocol.faultkinds import PARTITION
 from kvnode.protocol.requests import Event
 
 if TYPE_CHECKING:

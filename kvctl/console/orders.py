@@ -3,7 +3,7 @@
 Promises: each kind names only the fields that it needs, each with its unit; a draft without a problem
 becomes a complete kvctl command. Never: knows a widget that is on the screen.
 
-    fault_kinds(nodes) ─► OrderForm ─► Draft ─► fault_command(draft) ─► kvctl fault delay n1 100ms
+    FAULT_KINDS ─► fault_kinds(nodes) ─► OrderForm ─► Draft ─► fault_command(draft) ─► kvctl fault delay n1 100ms
 """
 
 from __future__ import annotations
@@ -12,84 +12,61 @@ from collections.abc import Mapping, Sequence
 
 from kvctl.console.actions import Action
 from kvctl.console.widgets.orderform import Asked, Draft, Kind
+from kvnode import config
+from kvnode.protocol.faultkinds import FAULT_KINDS, FaultKind, FaultTarget
 
-ALL = "all"
-PARTITION, SCENARIO = "partition", "scenario"
+ALL, SCENARIO = "all", "scenario"
 ADD, REPLACE = "add", "replace"
-PROCESSES = {
-    "kill": "SIGKILL, as in a crash: the node stops at once, and is started when the fault ends.",
-    "stop": "SIGTERM: the node stops gracefully, and is started when the fault ends.",
-    "pause": "SIGSTOP: the process stays, but answers nothing until the fault ends.",
-    "wipe": "Kills the node and DELETES ITS DATA. It starts empty when the fault ends.",
-}
-DISKS = {
-    "full-disk": "The next write fails as on a full disk, and the node stops.",
-    "fail-fsync": "The next fsync fails, and the node stops.",
-}
-SHARES = {
-    "drop": "A share of what a node sends is lost.",
-    "duplicate": "A share of what a node sends arrives twice.",
-    "reorder": "A share of what a node sends arrives after later messages.",
-    "corrupt": "A share of what a node sends is damaged. The receivers must notice.",
-}
+LASTS = Asked("for", "how long: 30s or 2m", f"{config.FAULT_FOR_MS // 1000}s")
 
 
 def fault_kinds(nodes: Sequence[str], scenarios: Mapping[str, str]) -> dict[str, Kind]:
     """Return all faults for a cluster of these nodes, and the scenarios that can be run on it."""
-    node = Asked("node", choices=tuple(nodes))
-    to = Asked("to", choices=(ALL, *nodes))
-    lasts = Asked("for", "how long: 30s or 2m", "30s")
-    part = Asked("share", "of its messages: 30%", "30%")
-    side = Asked("side", choices=tuple(nodes), many=True)
-    kinds = {kind: Kind(about, (node, lasts)) for kind, about in PROCESSES.items()}
-    kinds["restart"] = Kind("Stops the node gracefully, and starts it again.", (node,))
-    kinds[PARTITION] = Kind(
-        "A network partition between the marked nodes and all others. Clients reach both sides.",
-        (side, lasts),
-    )
-    kinds["delay"] = Kind(
-        "Everything that a node sends arrives later.",
-        (node, to, Asked("time", "how much later: 100ms", "100ms"), lasts),
-    )
-    kinds |= {kind: Kind(about, (node, to, part, lasts)) for kind, about in SHARES.items()}
-    slower = Asked("time", "how much longer: 200ms", "100ms")
-    kinds["slow-disk"] = Kind("Each commit of a node takes longer.", (node, slower, lasts))
-    kinds |= {kind: Kind(about, (node, lasts)) for kind, about in DISKS.items()}
-    rots = Asked("part", choices=("value", "key", "page"))
-    kinds["bitrot"] = Kind("Damages a node's table file. The node repairs it.", (node, rots))
-    clock = Asked("clock", "ahead by 5s, or behind by -5s", "5s")
-    kinds["skew"] = Kind("The clock of a node is wrong.", (node, clock, lasts))
-    stale, items = Asked("time", "how stale: 2s", "2s"), Asked("rate", "items a second: 20", "20")
-    kinds["lag"] = Kind("DynamoDB reads without ConsistentRead are stale.", (node, stale, lasts))
-    kinds["throttle"] = Kind(
-        "Limits the DynamoDB items per second that a node accepts.", (node, items, lasts)
-    )
+    kinds = {name: Kind(row.about, _fields_of(row, nodes)) for name, row in FAULT_KINDS.items()}
     if scenarios:
         name = Asked(SCENARIO, choices=tuple(scenarios))
-        kinds[SCENARIO] = Kind("Runs a written series of faults, with load and a verdict.", (name,))
+        kinds[SCENARIO] = Kind("Run a written series of faults, with load and a verdict.", (name,))
     return kinds
+
+
+def _fields_of(kind: FaultKind, nodes: Sequence[str]) -> tuple[Asked, ...]:
+    if kind.target is FaultTarget.SIDES:
+        fields = [Asked("side", choices=tuple(nodes), many=True)]
+    else:
+        fields = [Asked("node", choices=tuple(nodes))]
+    if kind.target is FaultTarget.LINK:
+        fields.append(Asked("to", choices=(ALL, *nodes)))
+    if amount := kind.amount:
+        fields.append(Asked(amount.unit.value, f"{amount.about}: {amount.example}", amount.example))
+    if kind.parts:
+        fields.append(Asked("part", choices=kind.parts))
+    if kind.has_duration:
+        fields.append(LASTS)
+    return tuple(fields)
 
 
 def fault_command(draft: Draft, nodes: Sequence[str], cluster: str = "") -> Action:
     """Return the command of a complete draft. `cluster` is the name of the one on this machine."""
-    kind, values = draft.kind, draft.values
-    if kind == SCENARIO:
+    values = draft.values
+    if draft.kind == SCENARIO:
         where = ("--on", "cluster", "--name", cluster)
         return Action(("scenario", "run", values[SCENARIO], *where))
-    words = ["fault", kind]
-    if kind == "bitrot":
-        return Action((*words, values["node"], "--part", values["part"]))
-    if kind == PARTITION:
+    kind = FAULT_KINDS[draft.kind]
+    words = ["fault", kind.name]
+    if kind.target is FaultTarget.SIDES:
         side = values["side"].split(",")
         words += [values["side"], ",".join(node for node in nodes if node not in side)]
-    elif kind in SHARES or kind == "delay":
-        to = values["to"]
-        words += [values["node"] if to == ALL else f"{values['node']}>{to}"]
-        words += [values["time" if kind == "delay" else "share"]]
+    elif kind.target is FaultTarget.LINK and values["to"] != ALL:
+        words.append(f"{values['node']}>{values['to']}")
     else:
-        amount = {"slow-disk": "time", "skew": "clock", "lag": "time", "throttle": "rate"}.get(kind)
-        words += [values["node"], *([values[amount]] if amount else ())]
-    return Action((*words, *(("--for", values["for"]) if kind != "restart" else ())))
+        words.append(values["node"])
+    if kind.amount:
+        words.append(values[kind.amount.unit.value])
+    if kind.parts:
+        words += ["--part", values["part"]]
+    if kind.has_duration:
+        words += ["--for", values["for"]]
+    return Action(tuple(words))
 
 
 def change_kinds(members: Sequence[str], outside: Sequence[str]) -> dict[str, Kind]:

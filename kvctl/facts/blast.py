@@ -15,11 +15,10 @@ from msgspec import Struct
 
 from kvctl.facts.quorums import Quorums, grouped, quorums_among
 from kvctl.output import Object
-from kvnode import config
-from kvnode.protocol.faults import DELAY, DROP, FAIL_FSYNC, FULL_DISK, SKEW, SLOW_DISK, Fault
+from kvnode.protocol.faultkinds import FAULT_KINDS, QuorumLoss
+from kvnode.protocol.faults import Fault
 from kvnode.protocol.ring import Ring
-
-DEADLINE_MS = config.Settings().deadline_ms
+from kvnode.protocol.types import NodeId
 
 
 class Blast(Struct, frozen=True):
@@ -102,47 +101,31 @@ def reach(
 ) -> Quorums:
     """The quorums while these nodes are up and these faults are in force."""
     names = [member.id for member in ring.members]
-    working = [
-        i for i, name in enumerate(names) if name in up and not any(_fells(f, name) for f in faults)
-    ]
+    down = {node for fault in _costing(faults, QuorumLoss.REPLICA) for node in fault.nodes}
+    unfit = {node for fault in _costing(faults, QuorumLoss.COORDINATOR) for node in fault.nodes}
+    cuts = _costing(faults, QuorumLoss.LINK)
+    working = [i for i, name in enumerate(names) if name in up and name not in down]
     masks = {i: 1 << i for i in working}
     for i in working:
         for j in working:
-            if i != j and not any(
-                _parts(f, names[i], names[j]) or _parts(f, names[j], names[i]) for f in faults
-            ):
+            if i != j and not any(_separates(fault, names[i], names[j]) for fault in cuts):
                 masks[i] |= 1 << j
-    able = {i: masks[i] for i in working if not any(_misleads(f, names[i]) for f in faults)}
+    able = {i: masks[i] for i in working if names[i] not in unfit}
     weak = sum(1 << i for i, name in enumerate(names) if name in unsure)
     return quorums_among(ring, grouped(able, unsure=weak))
 
 
-def _parts(fault: Fault, sender: str, receiver: str) -> bool:
-    """Whether no message gets from one node to the other within the time of a request."""
-    from kvnode.protocol.types import NodeId
-
-    one, other = NodeId(sender), NodeId(receiver)
-    if fault.cuts(one, other):
-        return True
-    hopeless = (fault.kind == DROP and fault.amount >= 1) or (
-        fault.kind == DELAY and fault.amount >= DEADLINE_MS
-    )
-    return hopeless and fault.strikes(one, other)
+def _costing(faults: Iterable[Fault], loses: QuorumLoss) -> list[Fault]:
+    """The faults that are strong enough to cost a quorum this, as their rows say."""
+    found = []
+    for fault in faults:
+        kind = FAULT_KINDS.get(fault.kind)
+        cost = kind.cost if kind else None
+        if cost and cost.loses is loses and abs(fault.amount) >= cost.from_amount:
+            found.append(fault)
+    return found
 
 
-def _fells(fault: Fault, node: str) -> bool:
-    """Whether a node with this fault cannot take a write."""
-    if node not in fault.nodes:
-        return False
-    return fault.kind in (FULL_DISK, FAIL_FSYNC) or (
-        fault.kind == SLOW_DISK and fault.amount >= DEADLINE_MS
-    )
-
-
-def _misleads(fault: Fault, node: str) -> bool:
-    """Whether a node with this fault cannot coordinate requests, because its clock is too far
-    off.
-    """
-    return (
-        fault.kind == SKEW and node in fault.nodes and abs(fault.amount) > config.CLOCK_AHEAD_MAX_MS
-    )
+def _separates(fault: Fault, one: NodeId, other: NodeId) -> bool:
+    """Whether a fault is on the link between two nodes, in either direction."""
+    return fault.strikes(one, other) or fault.strikes(other, one)

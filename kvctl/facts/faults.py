@@ -7,7 +7,8 @@ from collections.abc import Collection, Mapping
 from msgspec import Struct
 
 from kvctl.client.errors import KvError
-from kvnode.protocol.faults import PARTITION, Fault
+from kvnode.protocol.faultkinds import PARTITION
+from kvnode.protocol.faults import Fault
 from kvnode.protocol.types import NodeId
 
 

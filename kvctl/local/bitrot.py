@@ -14,7 +14,6 @@ from typing import NamedTuple
 
 from kvctl.client.errors import Refused
 
-PARTS = ("value", "key", "page")
 SECTOR_BYTES = 4096
 ON_PAGE_BYTES = 900
 """So much of a row is on the page of its key, however long it is."""

@@ -9,6 +9,7 @@ modes.py        the scan for keys that have values of two modes
 orders.py       an order to all members, and what each one made of it
 nodefaults.py   faults inside nodes: slow disks, cut links, clocks that are wrong
 lostwrites.py   makes a replica miss writes, for Merkle trees to find
+damage.py       scrubs, and bit rot
 scaler.py       carries out the decisions of the autoscaler; `launchers.py` starts and stops nodes for it
 caches.py       declares and removes cache databases
 annotations.py  sets annotations, and takes the autoscalers' lock

@@ -32,7 +32,8 @@ from kvctl.operate.nodefaults import gather
 from kvctl.operate.queues import QueueReader
 from kvctl.output import show, suggest, tally, utc
 from kvnode import config
-from kvnode.protocol.faults import PARTITION, Fault
+from kvnode.protocol.faultkinds import PARTITION
+from kvnode.protocol.faults import Fault
 from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.types import NodeId
 

@@ -21,7 +21,8 @@ from kvctl.facts.health import reports_of
 from kvctl.operate import nodefaults
 from kvctl.operate.orders import worst
 from kvnode import config
-from kvnode.protocol.faults import LOSE_WRITES, Fault, FaultList, HealFault, lost_marker
+from kvnode.protocol.faultkinds import LOSE_WRITES
+from kvnode.protocol.faults import Fault, FaultList, HealFault, lost_marker
 from kvnode.protocol.requests import ClusterReport, Status
 from kvnode.protocol.ring import SLOTS, partition_of
 from kvnode.protocol.types import NodeId

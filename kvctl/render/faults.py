@@ -16,7 +16,7 @@ from kvctl.facts.health import span
 from kvctl.local import faultlog
 from kvctl.operate.lostwrites import KEYS, TTL_S_MAX, LossPlan
 from kvctl.output import Object, Table, View, show, suggest, utc
-from kvnode.protocol import faults as inside
+from kvnode.protocol.faultkinds import FAULT_KINDS, PARTITION, AmountUnit
 from kvnode.protocol.faults import Fault
 
 ACTIVE, PARTIAL, HEALED = "ACTIVE", "PARTIAL", "HEALED"
@@ -69,23 +69,17 @@ def _of_node(fault: Fault, on: Sequence[str], state: str | None) -> Listed:
 
 def target_of(fault: Fault) -> str:
     """Which nodes a fault concerns: `n1`, `n1>n2` for one direction, `n1,n2|n3` for a partition."""
-    joint = "|" if fault.kind == inside.PARTITION and not fault.one_way else ">"
+    joint = "|" if fault.kind == PARTITION and not fault.one_way else ">"
     return joint.join(",".join(names) for names in (fault.nodes, fault.peers) if names)
 
 
 def value_of(fault: Fault) -> str | None:
     """How strong a fault is: `30%`, `100ms +-20ms`, `-5s`. None if its kind has no strength."""
-    if fault.kind in inside.SHARES:
-        return f"{fault.amount * 100:g}%"
-    if fault.kind == inside.THROTTLE:
-        return f"{fault.amount:g}/s"
-    if not fault.amount:
+    kind = FAULT_KINDS.get(fault.kind)
+    if kind is None or kind.amount is None:
         return None
-    return _time(fault.amount) + (f" +-{_time(fault.jitter_ms)}" if fault.jitter_ms else "")
-
-
-def _time(ms: float) -> str:
-    return f"{ms:g}ms" if ms % 1000 else f"{ms / 1000:g}s"
+    jitter = f" +-{AmountUnit.TIME.write(fault.jitter_ms)}" if fault.jitter_ms else ""
+    return kind.amount.unit.write(fault.amount) + jitter
 
 
 def fault_json(fault: Listed) -> Object:

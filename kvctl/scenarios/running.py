@@ -26,6 +26,7 @@ from kvctl.scenarios.machines import GuardedMachines, Machines, temporary_cluste
 from kvctl.scenarios.simulating import run
 from kvctl.scenarios.striking import Striker
 from kvctl.scenarios.verdict import Verdict
+from kvnode.protocol.faultkinds import FAULT_KINDS, WIPE
 from kvnode.sim.cases.case import Case, Kind
 from kvnode.sim.cases.report import CaseReport
 from kvnode.sim.cases.scenario import Scenario, case_of, heals_within_ms
@@ -91,12 +92,17 @@ def outline(name: str, seed: int | None) -> tuple[str, list[str]]:
     kinds = ", ".join(
         f"{count} {kind}" for kind, count in sorted(Counter(f.kind for f in faults).items())
     )
-    wiped = sorted({node for fault in faults if fault.kind == "wipe" for node in fault.nodes})
     what = (
         f"{scenario.seconds} s of {scenario.workload.rate} operations a second with faults: "
         f"{kinds or 'none'}"
     )
-    return what, [f"the data directory of {node} is deleted" for node in wiped]
+    losses = {
+        f"the data directory of {node} is {'deleted' if fault.kind == WIPE else 'damaged'}"
+        for fault in faults
+        if FAULT_KINDS[fault.kind].loses_data
+        for node in fault.nodes
+    }
+    return what, sorted(losses)
 
 
 def fit(cluster: Cluster, name: str, seed: int | None) -> None:

@@ -4,29 +4,35 @@ Promises: a fault counts only when a node or a process was seen to obey. If a no
 up, its inner faults are set again for the rest of their time. `mend` undoes everything. A node that
 ends without a reason is noticed. Never: waits for a node: it asks, and asks again later.
 
-    process   kill, stop, wipe, pause    a signal; in the end the node is started, or continues
-    inside    all others                 SetFault to each node it concerns, until it is acknowledged or over
+    PROCESS      a signal; in the end the node is started, or continues
+    PROCEDURES   what the command does, in a thread of its own, one after the other
+    all others   SetFault to each node it concerns, until it is acknowledged or over
 """
 
 from __future__ import annotations
 
 import secrets
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 
 from kvctl.client import session as wire
+from kvctl.client.blocking import Client
 from kvctl.client.errors import KvError
 from kvctl.facts.faults import in_force
+from kvctl.local.cluster import Cluster
 from kvctl.local.ends import ended_by_fault
+from kvctl.operate import damage, lostwrites
 from kvctl.operate.nodefaults import heal
 from kvctl.scenarios.live import LiveGround
 from kvctl.scenarios.machines import Machines
+from kvnode.protocol.faultkinds import BITROT, LOSE_WRITES, RESTART, STOP
 from kvnode.protocol.faults import FaultList, HealFault, SetFault
 from kvnode.protocol.requests import ClientRequest, Hello, Welcome
 from kvnode.protocol.types import NodeId
-from kvnode.sim.cases.case import BAD_DISKS, INSIDE, PROCESS, PlannedFault
+from kvnode.sim.cases.case import BAD_DISKS, INSIDE, PROCESS, TEST_KEYS_DB, PlannedFault
 from kvnode.sim.world.clock import START, tenths
 
 ANSWERS_S = 0.5
@@ -35,6 +41,24 @@ AGAIN_MS = 50
 """How long after a failed attempt the next one is made."""
 WATCH_MS = 200
 """How often the striker looks whether the processes run."""
+PROCEDURE_S = 5.0
+"""How long a node may take for a request of a procedure."""
+
+
+def _rot(client: Client, cluster: Cluster, node: str, fault: PlannedFault) -> None:
+    damage.rot_table(client, damage.table_of(cluster, node), node, fault.part, PROCEDURE_S)
+
+
+def _lose_writes(client: Client, cluster: Cluster, node: str, fault: PlannedFault) -> None:
+    database = client.database(TEST_KEYS_DB)
+    lostwrites.lose_writes(database, lostwrites.plan_loss(database, node))
+
+
+PROCEDURES: dict[str, Callable[[Client, Cluster, str, PlannedFault], None]] = {
+    BITROT: _rot,
+    LOSE_WRITES: _lose_writes,
+}
+"""The kinds that take several requests. Each raises `KvError` if it finds nothing to break."""
 
 
 class Striker:
@@ -52,6 +76,8 @@ class Striker:
         self._set_on: dict[int, set[str]] = {}
         """For each fault inside nodes, the nodes that have it."""
         self._mark = f"s{secrets.randbits(32):08x}"
+        self._worker = ThreadPoolExecutor(1, "striker")
+        self._procedures: list[tuple[PlannedFault, Future[bool]]] = []
         self.counts: Counter[str] = Counter()
         """How often each kind of fault was done."""
         self.ended: dict[str, str] = {}
@@ -64,6 +90,9 @@ class Striker:
 
     def _begin(self, place: int, fault: PlannedFault) -> None:
         if self._over:
+            return
+        if fault.kind in PROCEDURES:
+            self._procedures.append((fault, self._worker.submit(self._perform, fault)))
             return
         self._active[place] = fault
         if fault.kind in PROCESS:
@@ -79,10 +108,19 @@ class Striker:
                     self._set(place, name)
         self._timeline.after(tenths(fault.lasts_ms), self._end, place)
 
-    def _strike(self, fault: PlannedFault) -> bool:
-        struck = False
+    def _perform(self, fault: PlannedFault) -> bool:
+        """Runs in the worker's thread. Returns whether any node was struck."""
+        cluster, struck = self._machines.cluster, False
         for name in fault.nodes:
-            done = self._machines.strike(name, fault.kind, fault.lasts_ms / 1000)
+            with suppress(KvError), cluster.client() as client:
+                PROCEDURES[fault.kind](client, cluster, name, fault)
+                struck = True
+        return struck
+
+    def _strike(self, fault: PlannedFault) -> bool:
+        struck, kind = False, STOP if fault.kind == RESTART else fault.kind
+        for name in fault.nodes:
+            done = self._machines.strike(name, kind, fault.lasts_ms / 1000)
             if done or fault.kind == "wipe":
                 self._ground.serving.discard(name)
             struck |= done
@@ -212,14 +250,29 @@ class Striker:
         if self._ground.run_until(
             lambda: len(self._ground.serving) == len(self._ground.names), within_s
         ):
-            return ""
+            return self._finish_procedures(within_s)
+        self._worker.shutdown(cancel_futures=True)
         silent = [name for name in self._ground.names if name not in self._ground.serving]
         words = "; ".join(self._machines.cluster.last_words(name) for name in silent)
         return f"{', '.join(silent)} did not serve within {within_s:g} s: {words}"
 
+    def _finish_procedures(self, within_s: float) -> str:
+        """Wait for the worker, and scrub again: a node may have gone down before its scrub."""
+        self._worker.shutdown()
+        done = [fault for fault, future in self._procedures if future.result()]
+        self.counts.update(fault.kind for fault in done)
+        rotted = {name for fault in done if fault.kind == BITROT for name in fault.nodes}
+        try:
+            if rotted:
+                damage.scrub(self._ground.client, rotted, PROCEDURE_S, within_s)
+        except KvError as error:
+            return error.message
+        return ""
+
     def abandon(self) -> None:
         """Undo at once what can be undone, because the run was broken off."""
         self._over = True
+        self._worker.shutdown(wait=False, cancel_futures=True)
         self._machines.mend()
         with suppress(KvError):
             for place in self._inside():

@@ -22,7 +22,7 @@ from kvctl.client.blocking import Client
 from kvctl.client.errors import Invalid, KvError, Misused, Unavailable
 from kvctl.local import processes
 from kvctl.local.cluster import LOOK_S, START_S, Cluster
-from kvctl.operate import nodefaults
+from kvctl.operate import damage, lostwrites, nodefaults
 from kvctl.operate.tables import list_tables
 from kvctl.scenarios.machines import Machines, temporary_cluster
 from kvctl.testing.emptying import (
@@ -33,13 +33,17 @@ from kvctl.testing.emptying import (
     has_had_keys,
 )
 from kvnode import config
-from kvnode.protocol import faults
+from kvnode.protocol import faultkinds, faults
+from kvnode.protocol.faultkinds import FAULT_KINDS, AmountUnit, FaultLayer, kinds_in
 from kvnode.protocol.requests import Hello, Welcome
 from kvnode.protocol.ring import PLACEMENTS, SPREAD
+from kvnode.protocol.spelling import Misspelt
 from kvnode.protocol.types import NodeId
 
 Nodes: TypeAlias = str | Iterable[str]
 """`"n1"`, `"n1,n2"`, or a list of names."""
+Amount: TypeAlias = float | str
+"""Seconds, a share or a rate as a number, or as on the command line: `"100ms"`, `"30%"`."""
 COPIES, NODES_MAX = 3, 32
 
 
@@ -176,57 +180,81 @@ class TemporaryCluster:
         """
         side = self._named(nodes)
         rest = [name for name in self.nodes if name not in side] if others is None else others
-        self._inflict(faults.PARTITION, side, peers=self._named(rest), one_way=one_way)
+        self._inflict(faultkinds.PARTITION, side, peers=self._named(rest), one_way=one_way)
 
-    def delay(self, nodes: Nodes, seconds: float, *, jitter: float = 0.0, to: Nodes = ()) -> None:
+    def delay(self, nodes: Nodes, seconds: Amount, *, jitter: Amount = 0.0, to: Nodes = ()) -> None:
         """Delay what nodes send to other nodes; by default to all."""
-        self._inflict(
-            faults.DELAY, nodes, _ms(seconds), peers=self._named(to), jitter_ms=_ms(jitter)
-        )
+        jitter_ms = _amount(AmountUnit.TIME, jitter)
+        self._inflict(faultkinds.DELAY, nodes, seconds, peers=self._named(to), jitter_ms=jitter_ms)
 
-    def drop(self, nodes: Nodes, share: float, *, to: Nodes = ()) -> None:
+    def drop(self, nodes: Nodes, share: Amount, *, to: Nodes = ()) -> None:
         """Lose a share of what nodes send to other nodes."""
-        self._inflict(faults.DROP, nodes, share, peers=self._named(to))
+        self._inflict(faultkinds.DROP, nodes, share, peers=self._named(to))
 
-    def duplicate(self, nodes: Nodes, share: float, *, to: Nodes = ()) -> None:
+    def duplicate(self, nodes: Nodes, share: Amount, *, to: Nodes = ()) -> None:
         """Repeat a share of what nodes send to other nodes."""
-        self._inflict(faults.DUPLICATE, nodes, share, peers=self._named(to))
+        self._inflict(faultkinds.DUPLICATE, nodes, share, peers=self._named(to))
 
-    def reorder(self, nodes: Nodes, share: float, *, to: Nodes = ()) -> None:
+    def reorder(self, nodes: Nodes, share: Amount, *, to: Nodes = ()) -> None:
         """Hold back a share of what nodes send to other nodes."""
-        self._inflict(faults.REORDER, nodes, share, peers=self._named(to))
+        self._inflict(faultkinds.REORDER, nodes, share, peers=self._named(to))
 
-    def corrupt(self, nodes: Nodes, share: float, *, to: Nodes = ()) -> None:
+    def corrupt(self, nodes: Nodes, share: Amount, *, to: Nodes = ()) -> None:
         """Damage a share of what nodes send to other nodes."""
-        self._inflict(faults.CORRUPT, nodes, share, peers=self._named(to))
+        self._inflict(faultkinds.CORRUPT, nodes, share, peers=self._named(to))
 
-    def slow_disk(self, nodes: Nodes, seconds: float) -> None:
+    def slow_disk(self, nodes: Nodes, seconds: Amount) -> None:
         """Make each commit take so much longer."""
-        self._inflict(faults.SLOW_DISK, nodes, _ms(seconds))
+        self._inflict(faultkinds.SLOW_DISK, nodes, seconds)
 
     def full_disk(self, nodes: Nodes) -> None:
         """Make the next write fail for lack of room, which ends its node."""
-        self._inflict(faults.FULL_DISK, nodes)
+        self._inflict(faultkinds.FULL_DISK, nodes)
 
     def nearly_full_disk(self, nodes: Nodes) -> None:
         """Make nodes refuse new data. They go on serving reads and deletes."""
-        self._inflict(faults.NEARLY_FULL_DISK, nodes)
+        self._inflict(faultkinds.NEARLY_FULL_DISK, nodes)
 
     def fail_fsync(self, nodes: Nodes) -> None:
         """Make the next commit fail, which ends its node."""
-        self._inflict(faults.FAIL_FSYNC, nodes)
+        self._inflict(faultkinds.FAIL_FSYNC, nodes)
 
-    def skew(self, nodes: Nodes, seconds: float) -> None:
+    def skew(self, nodes: Nodes, seconds: Amount) -> None:
         """Set clocks ahead, or by a negative time back."""
-        self._inflict(faults.SKEW, nodes, _ms(seconds))
+        self._inflict(faultkinds.SKEW, nodes, seconds)
 
-    def lag(self, nodes: Nodes, seconds: float) -> None:
+    def lag(self, nodes: Nodes, seconds: Amount) -> None:
         """Make the copies so old that DynamoDB clients read without `ConsistentRead`."""
-        self._inflict(faults.LAG, nodes, _ms(seconds))
+        self._inflict(faultkinds.LAG, nodes, seconds)
 
-    def throttle(self, nodes: Nodes, items_per_s: float) -> None:
+    def throttle(self, nodes: Nodes, items_per_s: Amount) -> None:
         """Admit only so many items of DynamoDB clients at each node."""
-        self._inflict(faults.THROTTLE, nodes, items_per_s)
+        self._inflict(faultkinds.THROTTLE, nodes, items_per_s)
+
+    # ---- faults that the cluster repairs ---------------------------------------------------
+
+    def bitrot(self, node: str, part: str = "value", *, hidden: bool = False) -> bytes:
+        """Damage a `value`, a `key` or a `page` in a node's table file. Returns the key that was hit.
+
+        hidden: start no scrub, so that the damage waits to be found.
+        """
+        self._check_open()
+        parts = FAULT_KINDS[faultkinds.BITROT].parts
+        if part not in parts:
+            raise Invalid(f"part must be one of {', '.join(parts)}, not {part!r}")
+        table = damage.table_of(self._cluster, node)
+        self._needs_new_disks = True
+        self._note(f"{faultkinds.BITROT} {node}")
+        return damage.rot_table(self._admin, table, node, part, ANSWER_S, hidden=hidden).key
+
+    def lose_writes(self, node: str, *, db: int = 0) -> list[bytes]:
+        """Write 1,000 test keys that expire, of which a node misses three. Returns those three."""
+        self._check_open()
+        client = self._admin.database(db)
+        plan = lostwrites.plan_loss(client, self._cluster.node(node).name)
+        self._needs_new_disks = True
+        self._note(f"{faultkinds.LOSE_WRITES} {node}")
+        return lostwrites.lose_writes(client, plan)
 
     # ---- ending faults ---------------------------------------------------------------------
 
@@ -234,7 +262,7 @@ class TemporaryCluster:
         """End all faults, and wait until all nodes serve and reach each other. The data stays."""
         self._check_open()
         self._note("heal")
-        was_full = any(fault.kind == faults.NEARLY_FULL_DISK for fault in self._faults)
+        was_full = any(fault.kind == faultkinds.NEARLY_FULL_DISK for fault in self._faults)
         self._faults.clear()
         deadline = time.monotonic() + START_S
         while True:
@@ -275,7 +303,7 @@ class TemporaryCluster:
         try:
             ended = nodefaults.heal(self._admin, "", 1.0)
             kinds = {fault.kind for some in ended.faults.values() for fault in some}
-            if ended.failed or not kinds.issubset(faults.OF_TABLES):
+            if ended.failed or not kinds.issubset(kinds_in(FaultLayer.TABLES)):
                 return False
             if flush:
                 delete_keys(ports[0]["redis"])
@@ -375,13 +403,13 @@ class TemporaryCluster:
         for name, process in started.items():
             self._cluster.wait_serves(name, process)
 
-    def _inflict(self, kind: str, nodes: Nodes, amount: float = 0.0, **more: Any) -> None:
-        fault = faults.Fault(
-            nodefaults.new_id(), kind, self._named(nodes), amount=_number(amount), **more
-        )
+    def _inflict(self, kind: str, nodes: Nodes, amount: Amount = 0.0, **more: Any) -> None:
+        if declared := FAULT_KINDS[kind].amount:
+            more["amount"] = _amount(declared.unit, amount)
+        fault = faults.Fault(nodefaults.new_id(), kind, self._named(nodes), **more)
         if problem := faults.problem_of(fault, self.nodes):
             raise Invalid(problem)
-        self._needs_new_disks |= kind not in faults.OF_TABLES
+        self._needs_new_disks |= kind not in kinds_in(FaultLayer.TABLES)
         self._note(f"{kind} {','.join(fault.nodes)}")
         self._send(fault)
         self._faults.append(fault)
@@ -406,11 +434,13 @@ class TemporaryCluster:
         )
 
 
-def _number(value: object) -> float:
-    if not isinstance(value, int | float):
-        raise Invalid(f"a time in seconds, a share or a rate is a number, not {value!r}")
-    return float(value)
-
-
-def _ms(seconds: float) -> float:
-    return _number(seconds) * 1_000
+def _amount(unit: AmountUnit, given: Amount) -> float:
+    """An amount as a fault has it. Raises `Invalid`."""
+    if isinstance(given, str):
+        try:
+            return unit.read(given)
+        except Misspelt as error:
+            raise Invalid(str(error)) from None
+    if not isinstance(given, int | float):
+        raise Invalid(f"a time in seconds, a share or a rate is a number or text, not {given!r}")
+    return float(given) * (1_000 if unit.is_time else 1)

@@ -9,6 +9,9 @@ from __future__ import annotations
 FAULT_FOR_MS = 30_000
 """How long a fault lasts if the order names no time."""
 
+FAULT_PAUSE_MS = 10_000
+"""How long a process is paused if the order names no time."""
+
 FAULT_FOR_MS_MAX = 24 * 3_600_000
 """Longest that a fault may last, so that one nobody remembers ends."""
 

@@ -15,7 +15,9 @@ caches.py        the declarations of cache databases, and their figures
 annotations.py   what operators and autoscalers note in the cluster
 backup/          snapshots of nodes, and the blocks of a restore
 events.py        every event, declared once; `eventtype.py` says what a declaration is
+faultkinds.py    every kind of fault, declared once
 faults.py        faults that someone orders inside a node
+spelling.py      how people write times, shares and rates
 wire.py          base and fields that all messages share, and the errors
 causes.py        every cause for which a request fails; `failures.py` has their types
 refusals.py      every reason for which a member refuses another

@@ -1,7 +1,8 @@
 """Faults inside a node, as values: what is broken, by how much, and for how long.
 
 Promises: one value describes a fault to every node that it concerns, and each node finds its own
-part in it. Never: lasts without an end. `shell/faults.py` says what a node does with a fault.
+part in it. Never: lasts without an end. `faultkinds.py` has the kinds, and `shell/faults.py`
+says what a node does with them.
 
     partition  n1,n2 | n3,n4,n5     both sides drop what crosses; one way: only what n1 and n2 send
     delay ...  n1 > n2              what n1 sends to n2, or to every member if none is named
@@ -17,32 +18,10 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from kvnode import config
+from kvnode.protocol.faultkinds import FAULT_KINDS, LINKS, LOSE_WRITES, PARTITION, FaultKind
 from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.types import NodeId
 from kvnode.protocol.wire import Count, Rid, Text, Wire
-
-PARTITION, DELAY, DROP, DUPLICATE, REORDER, CORRUPT = (
-    "partition",
-    "delay",
-    "drop",
-    "duplicate",
-    "reorder",
-    "corrupt",
-)
-SLOW_DISK, FULL_DISK, FAIL_FSYNC, SKEW = "slow-disk", "full-disk", "fail-fsync", "skew"
-
-SHARES = (DROP, DUPLICATE, REORDER, CORRUPT)
-"""Kinds whose amount is the share of frames that they strike."""
-LINKS = (PARTITION, DELAY, *SHARES)
-"""Kinds that are about what one node sends to another."""
-DISKS = (SLOW_DISK, FULL_DISK, FAIL_FSYNC)
-KINDS = (*LINKS, *DISKS, SKEW)
-LAG, THROTTLE = OF_TABLES = "lag", "throttle"
-"""Kinds that only DynamoDB clients meet (`fronts/dynamodb`). Scenarios have no such clients."""
-NEARLY_FULL_DISK = "nearly-full-disk"
-"""The node acts as with less than half of its headroom free. Only `kvctl.testing` orders it."""
-LOSE_WRITES = "lose-writes"
-"""The node acknowledges and discards replicated puts of the keys that have the fault's `lost_marker`."""
 
 NodeNames = Annotated[tuple[NodeId, ...], Meta(max_length=config.MEMBERS_MAX)]
 
@@ -158,8 +137,10 @@ def spoilt(frame: bytes | bytearray, start: int, rng: Random) -> bytes:
 
 def problem_of(fault: Fault, members: Collection[str]) -> str:
     """Why there can be no such fault, as a sentence; empty when there can."""
-    if fault.kind not in (*KINDS, *OF_TABLES, NEARLY_FULL_DISK, LOSE_WRITES):
-        return f"there is no fault {fault.kind!r}: {', '.join(KINDS + OF_TABLES)}"
+    kind = FAULT_KINDS.get(fault.kind)
+    if kind is None or not kind.is_inside:
+        known = ", ".join(name for name, row in FAULT_KINDS.items() if row.is_inside)
+        return f"there is no fault {fault.kind!r}: {known}"
     strangers = [node for node in (*fault.nodes, *fault.peers) if node not in members]
     if strangers:
         return f"{', '.join(strangers)}: no such node in this cluster"
@@ -172,34 +153,17 @@ def problem_of(fault: Fault, members: Collection[str]) -> str:
         return "a partition has two sides"
     if fault.peers and fault.kind not in LINKS:
         return f"{fault.kind} applies to one node, not to a link between two"
-    return _amount_problem(fault)
+    return _amount_problem(fault, kind)
 
 
-def _amount_problem(fault: Fault) -> str:
-    # Written so that NaN fits nowhere.
-    amount, jitter = fault.amount, fault.jitter_ms
-    if fault.kind in SHARES and not 0 < amount <= 1:
-        return f"{fault.kind} takes a share above 0 and up to 1 (or 100%), not {amount:g}"
-    if fault.kind == DELAY and not 0 < amount <= config.FAULT_DELAY_MS_MAX:
-        most = config.FAULT_DELAY_MS_MAX / 1000
-        return f"a delay must be above 0 and at most {most:g}s, not {amount / 1000:g}s"
-    if fault.kind == SLOW_DISK and not 0 < amount <= config.FAULT_DISK_MS_MAX:
-        return (
-            f"a slow disk takes up to {config.FAULT_DISK_MS_MAX / 1000:g}s a commit, not "
-            f"{amount / 1000:g}s: a longer one counts as failed"
-        )
-    if fault.kind == LAG and not 0 < amount <= config.FAULT_FOR_MS_MAX:
-        return f"a lag must be above 0 and at most {config.FAULT_FOR_MS_MAX // 3_600_000}h"
-    if fault.kind == THROTTLE and not 1 <= amount <= config.FAULT_ITEMS_PER_S_MAX:
-        return f"a throttle admits 1 to {config.FAULT_ITEMS_PER_S_MAX:,} items a second"
-    if fault.kind == SKEW and not 0 < abs(amount) <= config.FAULT_SKEW_MS_MAX:
-        return (
-            f"a clock is off by up to {config.FAULT_SKEW_MS_MAX // 86_400_000} days, and not by 0"
-        )
-    if not 0 <= jitter <= (amount if fault.kind == DELAY else config.FAULT_DELAY_MS_MAX):
-        return "the jitter must not exceed the delay"
-    if jitter and fault.kind != DELAY:
-        return f"{fault.kind} has no jitter"
+def _amount_problem(fault: Fault, kind: FaultKind) -> str:
+    amount = kind.amount
+    if amount is not None and not amount.allows(fault.amount):
+        return f"{kind.name} takes {amount.range}, not {amount.unit.write(fault.amount)}"
+    if amount is None or not amount.jitter:
+        return f"{kind.name} has no jitter" if fault.jitter_ms else ""
+    if not 0 <= fault.jitter_ms <= fault.amount:
+        return f"the jitter must not exceed the {kind.name}"
     return ""
 
 

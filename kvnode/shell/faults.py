@@ -19,10 +19,9 @@ from typing import NamedTuple
 import msgspec
 
 from kvnode import config
-from kvnode.protocol.faults import (
+from kvnode.protocol.faultkinds import (
     CORRUPT,
     DELAY,
-    DISKS,
     DROP,
     DUPLICATE,
     FAIL_FSYNC,
@@ -31,9 +30,10 @@ from kvnode.protocol.faults import (
     REORDER,
     SKEW,
     SLOW_DISK,
-    Fault,
-    spoilt,
+    FaultLayer,
+    kinds_in,
 )
+from kvnode.protocol.faults import Fault, spoilt
 from kvnode.protocol.types import Millis, NodeId, WallMillis
 from kvnode.shell.synctimer import SyncTimer
 
@@ -96,7 +96,7 @@ class Faults:
         """Compute what is asked for often."""
         faults = self._faults.values()
         self.on_links = any(fault.kind in LINKS for fault in faults)
-        self.on_disk = any(fault.kind in DISKS for fault in faults)
+        self.on_disk = any(fault.kind in kinds_in(FaultLayer.COMMITS) for fault in faults)
         self.skew_ms = int(sum(fault.amount for fault in faults if fault.kind == SKEW))
         self.commit_ms = sum(fault.amount for fault in faults if fault.kind == SLOW_DISK)
         kinds = {fault.kind for fault in faults}

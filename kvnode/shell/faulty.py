@@ -25,7 +25,8 @@ from kvnode.core.state.outbox import Sends
 from kvnode.core.values.store import Aside
 from kvnode.core.values.versions import Held
 from kvnode.protocol import events
-from kvnode.protocol.faults import NEARLY_FULL_DISK, Fault
+from kvnode.protocol.faultkinds import NEARLY_FULL_DISK
+from kvnode.protocol.faults import Fault
 from kvnode.protocol.messages import Message, Put
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
 from kvnode.shell.faults import Copy, Faults, SlowCommits

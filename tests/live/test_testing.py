@@ -165,7 +165,10 @@ def test_a_wrong_argument_is_named(c):
     for call, cause in (
         (lambda: c.kill("n9"), "no node n9"),
         (lambda: c.kill(2), "not 2"),
-        (lambda: c.delay("n1", "1s"), "not '1s'"),
+        (lambda: c.delay("n1", "soon"), "'soon' is not a time"),
+        (lambda: c.delay("n1", None), "not None"),
+        (lambda: c.bitrot("n1", "all"), "one of value, key, page"),
+        (lambda: c.lose_writes("n9"), "no node n9"),
         (lambda: c.drop("n1", 30), "a share"),
         (lambda: c.partition(c.nodes), "two sides"),
         (cluster(0).__enter__, "from 1 to"),

@@ -25,7 +25,7 @@ from kvnode.protocol.codec import (
     encode_batches,
     encode_greeting,
 )
-from kvnode.protocol.faults import KINDS, Fault, problem_of
+from kvnode.protocol.faults import Fault, problem_of
 from kvnode.protocol.types import NodeId
 from kvnode.shell.faults import Copy, Faults, SlowCommits
 from kvnode.shell.faulty import FaultyEngine
@@ -281,6 +281,7 @@ GOOD = {
 }
 BAD = [
     Fault("x", "flood", (N1,)),
+    Fault("x", "kill", (N1,)),
     Fault(id="x", kind="drop", nodes=(), peers=(), amount=0.3),
     Fault(id="x", kind="drop", nodes=(N5,), peers=(), amount=0.3),
     Fault(id="x", kind="drop", nodes=(N1,), peers=(N1,), amount=0.3),
@@ -332,7 +333,7 @@ def test_a_node_that_does_not_allow_faults_refuses_them() -> None:
     assert order(hand, m.ListFaults(6)) == m.FaultList(6, ())
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", GOOD)
 def test_a_fault_is_set_listed_and_healed(kind: str) -> None:
     """Each kind there is; another id heals nothing."""
     hand, fault = Hand(breakable=Breakable()), GOOD[kind]
@@ -425,10 +426,11 @@ def test_what_takes_a_quorum_from_everywhere_is_told() -> None:
     ].nodes == tuple(sorted(ALL))
     skewed = reach(FIVE, ALL, [Fault(id="x", kind="skew", nodes=(N1,), peers=(), amount=120_000)])
     assert (skewed.lost, skewed.sides[0].nodes) == (0, ("n2", "n3", "n4", "n5"))
+    for kind, amount in (("corrupt", 1), ("nearly-full-disk", 0)):
+        assert reach(FIVE, ALL, [Fault("x", kind, (N1, N2, N3, N4), amount=amount)]).lost
+    assert not reach(FIVE, ALL, [Fault("x", "of a newer node", (N1, N2, N3, N4))]).lost
 
 
 def test_every_good_fault_is_good() -> None:
     """By the rule that both the node and the console keep."""
-    assert {kind: problem_of(fault, ALL) for kind, fault in GOOD.items()} == dict.fromkeys(
-        KINDS, ""
-    )
+    assert {kind: problem_of(fault, ALL) for kind, fault in GOOD.items()} == dict.fromkeys(GOOD, "")

@@ -5,6 +5,8 @@ A test reads each line as the command line would, so none of them can be out of 
 
 from __future__ import annotations
 
+from kvnode.protocol.faultkinds import FAULT_KINDS
+
 EXAMPLES = {
     "get": """
         kvctl get cart:1
@@ -286,30 +288,10 @@ EXAMPLES = {
         kvctl repair waive --dry-run                # what would be given up
         kvctl repair waive --yes
     """,
-    "fault kill": """
-        kvctl fault kill n3
-        kvctl fault kill n3 n4 --for 30s
-    """,
-    "fault stop": """
-        kvctl fault stop n3
-        kvctl fault stop n3 --for 30s
-    """,
-    "fault pause": """
-        kvctl fault pause n3 --for 5s
-        kvctl fault pause n3 --dry-run
-    """,
-    "fault bitrot": """
-        kvctl fault bitrot n2 --dry-run
-        kvctl fault bitrot n2 --part page --yes
-    """,
-    "fault wipe": """
-        kvctl fault wipe n2 --dry-run
-        kvctl fault wipe n2 --yes
-    """,
-    "fault restart": """
-        kvctl fault restart n3
-        kvctl fault restart n3 --dry-run
-    """,
+    **{
+        f"fault {name}": "\n".join(f"kvctl fault {name} {words}" for words in kind.examples)
+        for name, kind in FAULT_KINDS.items()
+    },
     "fault ls": """
         kvctl fault ls
         kvctl fault ls -o json
@@ -318,58 +300,6 @@ EXAMPLES = {
         kvctl fault heal f1
         kvctl fault heal n3                         # all faults of n3
         kvctl fault heal --all
-    """,
-    "fault partition": """
-        kvctl fault partition n1,n2 n3,n4,n5 --for 20s
-        kvctl fault partition n1 n2 --one-way
-    """,
-    "fault delay": """
-        kvctl fault delay n3 100ms
-        kvctl fault delay 'n1>n2' 100ms --jitter 20ms
-    """,
-    "fault drop": """
-        kvctl fault drop n3 30%
-        kvctl fault drop 'n1>n2' 0.5 --for 10s
-    """,
-    "fault duplicate": """
-        kvctl fault duplicate n3 30%
-        kvctl fault duplicate 'n1>n2' 30%
-    """,
-    "fault reorder": """
-        kvctl fault reorder n3 30%
-        kvctl fault reorder 'n1>n2' 30%
-    """,
-    "fault corrupt": """
-        kvctl fault corrupt n3 1%
-        kvctl fault corrupt 'n1>n2' 1%
-    """,
-    "fault lag": """
-        kvctl fault lag n1 2s
-        kvctl fault lag n1,n2,n3 500ms --for 1m
-    """,
-    "fault throttle": """
-        kvctl fault throttle n1 20
-        kvctl fault throttle n1,n2,n3 5 --for 1m
-    """,
-    "fault lose-writes": """
-        kvctl fault lose-writes n2
-        kvctl fault lose-writes n2 --dry-run
-    """,
-    "fault slow-disk": """
-        kvctl fault slow-disk n3 200ms
-        kvctl fault slow-disk n3 200ms --for 1m
-    """,
-    "fault full-disk": """
-        kvctl fault full-disk n3
-        kvctl fault full-disk n3 --for 1m
-    """,
-    "fault fail-fsync": """
-        kvctl fault fail-fsync n3
-        kvctl fault fail-fsync n3 --dry-run
-    """,
-    "fault skew": """
-        kvctl fault skew n3 5s
-        kvctl fault skew n3 -- -5s
     """,
     "autoscale": """
         kvctl autoscale --min 3 --max 9 --high-bytes 1GB

@@ -26,8 +26,6 @@ WIDEST = 120
 """How wide a page gets at most. Longer lines are hard to read."""
 SETTINGS: dict[str, Any] = {"help_option_names": ["-h", "--help"], "max_content_width": WIDEST}
 """What every context of the command tree begins with."""
-HARMFUL = {"fault": ("wipe", "bitrot")}
-"""In these groups only these commands do what cannot be undone."""
 FIRST_STEPS = (
     ("kvctl up", "Start a cluster of five nodes on this machine."),
     ("kvctl put KEY VALUE", "Write a value."),
@@ -43,6 +41,15 @@ def summary(command: Any) -> str:
     text = " ".join(inspect.cleandoc(command.help or "").split())
     found = SUMMARY.match(text)
     return found[0] if found else text
+
+
+def _harmful_in(group: str) -> tuple[str, ...] | None:
+    """The only commands of a group that do what cannot be undone. None if their names must tell."""
+    from kvnode.protocol.faultkinds import FAULT_KINDS
+
+    if group != "fault":
+        return None
+    return tuple(name for name, kind in FAULT_KINDS.items() if kind.loses_data)
 
 
 def write_examples(path: str, formatter: Any) -> None:
@@ -105,7 +112,7 @@ class Group(TyperGroup):
     def find(self, word: str, path: str) -> Any:
         """The command of this name in the group at `path`. Raises `Usage`."""
         if word not in self.commands:
-            meant = near(word, self.commands, HARMFUL.get(path.rpartition(" ")[2]))
+            meant = near(word, self.commands, _harmful_in(path.rpartition(" ")[2]))
             raise Usage(f"{path} has no command {word!r}", f"{path} {meant or '-h'}")
         return self.commands[word]
 

@@ -1,5 +1,5 @@
-"""The words of the command line: formats, times, sizes and counts. Each kind is read here, and only
-here.
+"""The words of the command line: formats, times, sizes and counts. Commands read each kind here,
+and only here.
 
 Promises: a word that cannot be read is a usage error, which shows how to write it. Never: guesses a
 unit.
@@ -8,20 +8,23 @@ unit.
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 
 from kvctl.client.errors import Invalid, KvError
 from kvctl.output import FIELD, FORMATS
 from kvnode.config import HINTS_PER_S_CEILING
+from kvnode.protocol.spelling import (
+    TIME_WITH_UNITS,
+    UNIT_SECONDS,
+    Misspelt,
+    read_seconds,
+    without_commas,
+)
 from kvnode.protocol.types import MODES
 
 PROFILES = ("calm", "rough", "hostile")
 """How bad a simulated run gets."""
-_UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 _BYTES = {"": 1, "K": 10**3, "M": 10**6, "G": 10**9, "T": 10**12}
-SECONDS_MAX = 100 * 365 * 86400
-_PART = r"(\d+(?:\.\d+)?) ?(ms|s|m|h|d)"
-_TIME = re.compile(rf"(?:{_PART} ?){{1,5}}")
-_THOUSANDS = re.compile(r"^[1-9]\d{0,2}(?:,\d{3})+(?!\d)")
 _CLOCK = re.compile(r"\d\d:\d\d(?:Z|:\d\d(?:\.\d+)?Z?)")  # a bare 14:05 may be meant as local time
 
 
@@ -67,23 +70,17 @@ def writer_name(text: str) -> str:
     return text.lower()
 
 
+def spelt(read: Callable[[str], float], text: str) -> float:
+    """Read a text by a function of `kvnode.protocol.spelling`. Raises `Usage`."""
+    try:
+        return read(text)
+    except Misspelt as error:
+        raise Usage(str(error)) from None
+
+
 def seconds(text: str) -> float:
     """Read a time: `250ms`, `30s`, `1m30s`, `3h`, `1d` or plain seconds. Raises `Usage`."""
-    plain = _without_commas(text)
-    if re.fullmatch(r"\d+(?:\.\d+)?", plain):
-        plain += "s"
-    parts = re.findall(_PART, plain) if _TIME.fullmatch(plain) else []
-    units = [_UNITS[unit] for _, unit in parts]
-    if not parts or units != sorted(set(units), reverse=True):
-        raise Usage(f"{text!r} is not a time: write 250ms, 30s, 5m, 3h, 1d or plain seconds")
-    found = sum(float(number) * _UNITS[unit] for number, unit in parts)
-    if found > SECONDS_MAX:
-        raise Usage(f"{text!r} is more than a hundred years")
-    return found
-
-
-def _without_commas(text: str) -> str:
-    return _THOUSANDS.sub(lambda number: number[0].replace(",", ""), text)
+    return spelt(read_seconds, text)
 
 
 def moment_ms(text: str) -> int:
@@ -95,12 +92,12 @@ def moment_ms(text: str) -> int:
 
     now = datetime.now(UTC)
     plain = text.removesuffix(" ago").replace(" UTC", "Z")
-    if _TIME.fullmatch(plain):
+    if TIME_WITH_UNITS.fullmatch(plain):
         return round((now.timestamp() - seconds(plain)) * 1000)
     try:
         if _CLOCK.fullmatch(plain):
             today = datetime.fromisoformat(f"{now.date()}T{plain.removesuffix('Z')}Z")
-            return round((today.timestamp() - (_UNITS["d"] if today > now else 0)) * 1000)
+            return round((today.timestamp() - (UNIT_SECONDS["d"] if today > now else 0)) * 1000)
         return round(datetime.fromisoformat(plain).timestamp() * 1000)
     except (ValueError, OverflowError):
         raise Usage(
@@ -111,19 +108,6 @@ def moment_ms(text: str) -> int:
 def some_seconds(text: str | None) -> float | None:
     """Read a time that may be left out. Raises `Usage`."""
     return None if text is None else seconds(text)
-
-
-def signed_seconds(text: str) -> float:
-    """Read a time that may be negative: `5s`, `+5s`, `-5s`. Raises `Usage`."""
-    return -seconds(text[1:]) if text.startswith("-") else seconds(text.removeprefix("+"))
-
-
-def share(text: str) -> float:
-    """Read a share: `30%` or `0.3`. Raises `Usage`, but not for a share above 1."""
-    match = re.fullmatch(r"(\d{1,9}(?:\.\d{1,9})?)(%?)", text)
-    if match is None:
-        raise Usage(f"{text!r} is not a percentage: write 30% or 0.3")
-    return float(match[1]) / (100 if match[2] else 1)
 
 
 def count(text: str | None, letter: str) -> str | None:
@@ -142,9 +126,7 @@ def count(text: str | None, letter: str) -> str | None:
 
 def byte_count(text: str) -> int:
     """Read a size: `20MB`, `500KB`, `1GB` or plain bytes. Raises `Usage`."""
-    match = re.fullmatch(
-        r"(\d{1,15}(?:\.\d{1,6})?) ?([kKMGT]?)(?:B|bytes?)?", _without_commas(text)
-    )
+    match = re.fullmatch(r"(\d{1,15}(?:\.\d{1,6})?) ?([kKMGT]?)(?:B|bytes?)?", without_commas(text))
     if match is None:
         raise Usage(f"{text!r} is not a size: write 20MB, 500KB, 1GB or plain bytes")
     return round(float(match[1]) * _BYTES[match[2].upper()])
@@ -160,7 +142,7 @@ def per_second(text: str) -> int:
 
     Raises `Usage` if it is none, and `Invalid` if no node accepts it.
     """
-    match = re.fullmatch(r"(\d{1,9})(?:/s)?", _without_commas(text))
+    match = re.fullmatch(r"(\d{1,9})(?:/s)?", without_commas(text))
     if match is None:
         raise Usage(f"{text!r} is not a rate: write 500 or 500/s")
     if not 1 <= int(match[1]) <= HINTS_PER_S_CEILING:

@@ -1,4 +1,4 @@
-"""`kvctl fault`: kill, stop, restart, pause and wipe nodes of `kvctl up`; list faults of every kind.
+"""`kvctl fault`: a command for each row of `FAULT_KINDS`, the faults of processes, and the list.
 `nodefault.py` has the faults inside nodes, and `faultheal.py` what ends faults.
 
 Promises: if a fault destroys data or takes a quorum away, the command asks first (or needs
@@ -9,13 +9,14 @@ start.
 from __future__ import annotations
 
 import time
-from typing import Annotated
+from collections.abc import Callable
+from typing import Annotated, Any
 
 import typer
 
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import QuorumRisk, agreed
-from kvctl.cli.line.words import seconds, some_seconds
+from kvctl.cli.line.words import some_seconds
 from kvctl.cli.nodes import nodefault
 from kvctl.cli.nodes.damage import bitrot
 from kvctl.cli.nodes.faultheal import heal
@@ -33,29 +34,82 @@ from kvctl.cli.nodes.localcluster import (
     quorum_risks,
     with_rack,
 )
+from kvctl.cli.nodes.nodefault import parameter, with_parameters
 from kvctl.client.errors import NoEndpoint
 from kvctl.effects import Changes, Destroys, Reads
+from kvnode import config
+from kvnode.protocol.faultkinds import (
+    BITROT,
+    FAULT_KINDS,
+    LOSE_WRITES,
+    RESTART,
+    WIPE,
+    AmountUnit,
+    FaultEnd,
+    FaultKind,
+    FaultTarget,
+)
 
 app = group("Inject and heal process, network, disk and clock faults.")
 
 
 def register(parent: typer.Typer) -> None:
     """Add this group."""
-    nodefault.add(app)
-    damages = Destroys(
-        question="DAMAGE THE TABLE FILE of {0}. It repairs itself from the other replicas.",
-        result="the table of {0} was damaged",
-        loses_data=True,
-    )
-    command(app, damages)(bitrot)
+    for kind in FAULT_KINDS.values():
+        _add(kind)
+    command(app, Reads())(ls)
     command(app, Changes())(heal)
     parent.add_typer(app, name="fault")
+
+
+def _add(kind: FaultKind) -> None:
+    """Add the command of a kind of fault."""
+    if not kind.has_duration:
+        function = PROCEDURES[kind.name]
+    elif kind.is_inside:
+        function = nodefault.command_of(kind)
+    else:
+        function = _process_command(kind)
+    function.__doc__ = f"{kind.about}\n\n{kind.details}".strip()
+    effect = Destroys(
+        question=kind.question,
+        result=kind.result,
+        omitted="the other nodes" if kind.target is FaultTarget.SIDES else "",
+        loses_data=kind.loses_data,
+    )
+    signed = kind.amount is not None and kind.amount.unit is AmountUnit.OFFSET
+    command(app, effect, kind.name, **(SIGNED if signed else {}))(function)
 
 
 For = Annotated[
     str | None, typer.Option("--for", metavar="TIME", help="Heal it after this time: 10s, 1m.")
 ]
-PAUSE_S = 10.0
+SIGNED: dict[str, Any] = {"context_settings": {"ignore_unknown_options": True}}
+"""Settings that let `-5s` be a time and not an option."""
+
+
+def _process_command(kind: FaultKind) -> Callable[..., None]:
+    """Make the command of a fault that holds processes down."""
+
+    def inject(
+        ctl: Ctl,
+        *,
+        nodes: list[str] | None,
+        rack: str | None = None,
+        for_: str | None,
+        yes: bool,
+        dry_run: bool,
+        name: str | None,
+    ) -> None:
+        racks = {node.name: node.rack for node in own_cluster(ctl, name).spec.nodes} if rack else {}
+        targets = with_rack(nodes, rack, racks)
+        _inflict(ctl, kind.name, targets, some_seconds(for_), yes=yes, dry_run=dry_run, name=name)
+
+    own = [parameter("nodes", NodeArgs)]
+    if kind.target is FaultTarget.PROCESSES_OR_RACK:
+        own = [parameter("nodes", NodesOrRack, None), parameter("rack", WholeRack, None)]
+    lasts = f"{config.FAULT_PAUSE_MS // 1000}s" if kind.ends is FaultEnd.RESUME else None
+    return with_parameters(inject, [*own, parameter("for_", For, lasts)])
 
 
 def _inflict(
@@ -76,7 +130,7 @@ def _inflict(
     must_run(cluster, targets, kind)  # a word that is wrong breaks nothing
     radius = loss_of(cluster, targets)
     risks = quorum_risks(radius, targets)
-    if kind == "wipe":
+    if kind == WIPE:
         for target in targets:
             risks.append(f"the data directory {cluster.directory(target) / 'data'} is deleted")
     if agreed(
@@ -92,93 +146,9 @@ def _inflict(
         ctl.show(faults_view(f"fault.{kind}", faults, time.time_ns() // 1_000_000))
 
 
-@command(
-    app,
-    Destroys(
-        question="Kill {0} (SIGKILL). It stops at once and stays down until you heal it.",
-        result="{0} was killed; {heal} heals",
-    ),
-)
-def kill(
-    ctl: Ctl,
-    nodes: NodesOrRack = None,
-    rack: WholeRack = None,
-    for_: For = None,
-    yes: Yes = False,
-    dry_run: DryRun = False,
-    name: ClusterName = None,
-) -> None:
-    """Kill nodes (SIGKILL). They stay down until the fault is healed."""
-    racks = {node.name: node.rack for node in own_cluster(ctl, name).spec.nodes} if rack else {}
-    targets = with_rack(nodes, rack, racks)
-    _inflict(ctl, "kill", targets, some_seconds(for_), yes=yes, dry_run=dry_run, name=name)
-
-
-@command(
-    app,
-    Destroys(
-        question="Stop {0} (SIGTERM). It keeps all acknowledged writes and stays down until you "
-        "heal it.",
-        result="{0} was stopped; {heal} heals",
-    ),
-)
-def stop(
-    ctl: Ctl,
-    nodes: NodeArgs,
-    for_: For = None,
-    yes: Yes = False,
-    dry_run: DryRun = False,
-    name: ClusterName = None,
-) -> None:
-    """Stop nodes gracefully (SIGTERM). They stay down until the fault is healed."""
-    _inflict(ctl, "stop", nodes, some_seconds(for_), yes=yes, dry_run=dry_run, name=name)
-
-
-@command(
-    app,
-    Destroys(
-        question="Pause {0} (SIGSTOP). Its process remains, but answers nothing.",
-        result="{0} is paused; {heal} heals",
-    ),
-)
-def pause(
-    ctl: Ctl,
-    nodes: NodeArgs,
-    for_: For = None,
-    yes: Yes = False,
-    dry_run: DryRun = False,
-    name: ClusterName = None,
-) -> None:
-    """Pause nodes (SIGSTOP), for 10 s by default. Their connections stay open."""
-    for_s = PAUSE_S if for_ is None else seconds(for_)
-    _inflict(ctl, "pause", nodes, for_s, yes=yes, dry_run=dry_run, name=name)
-
-
-@command(
-    app,
-    Destroys(
-        question="Kill {0} and DELETE ITS DATA DIRECTORY.",
-        result="{0} was killed, and its data is gone; {heal} starts it empty",
-        loses_data=True,
-    ),
-)
-def wipe(
-    ctl: Ctl,
-    nodes: NodeArgs,
-    for_: For = None,
-    yes: Yes = False,
-    dry_run: DryRun = False,
-    name: ClusterName = None,
-) -> None:
-    """Kill nodes and delete their data directories. They stay down until the fault is healed."""
-    _inflict(ctl, "wipe", nodes, some_seconds(for_), yes=yes, dry_run=dry_run, name=name)
-
-
-@command(app, Destroys(question="Stop {0} and start it again.", result="{0} runs again"))
 def restart(
     ctl: Ctl, target: NodeArg, yes: Yes = False, dry_run: DryRun = False, name: ClusterName = None
 ) -> None:
-    """Restart a node, or start it if it is down."""
     from kvctl.local import procfaults
     from kvctl.render.node import started_view
 
@@ -192,7 +162,14 @@ def restart(
         ctl.show(started_view("fault.restart", cluster.node(target), process.pid))
 
 
-@command(app, Reads())
+PROCEDURES: dict[str, Callable[..., None]] = {
+    RESTART: restart,
+    BITROT: bitrot,
+    LOSE_WRITES: nodefault.lose_writes,
+}
+"""The commands of the kinds that are done once, and have no duration."""
+
+
 def ls(ctl: Ctl, name: ClusterName = None) -> None:
     """List the active faults."""
     from kvctl.operate.nodefaults import gather

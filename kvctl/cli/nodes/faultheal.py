@@ -123,7 +123,7 @@ def _heal_inside(
 def _faults_of(client: Client, node: str) -> list[str]:
     """The ids of the faults inside nodes that were made for this node."""
     from kvctl.operate.nodefaults import gather
-    from kvnode.protocol.faults import PARTITION
+    from kvnode.protocol.faultkinds import PARTITION
 
     return [
         fault.id

@@ -1,5 +1,4 @@
-"""`kvctl fault` for faults inside nodes: partition, delay, drop, duplicate, reorder, corrupt, disks
-and clocks.
+"""`kvctl fault` for faults inside nodes: the command of each kind is made from its row.
 
 Promises: each fault ends by itself inside the node, after 30 s unless told, even if this process
 dies. A fault that takes a quorum away is confirmed first. Never: leaves half a fault behind after
@@ -11,17 +10,19 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Annotated, Any
+from inspect import Parameter, Signature
+from typing import TYPE_CHECKING, Annotated
 
 import typer
+from msgspec.structs import replace
 
-from kvctl.cli.line.command import Ctl, DryRun, Yes, command
+from kvctl.cli.line.command import Ctl, DryRun, Yes
 from kvctl.cli.line.consent import QuorumRisk, agreed
-from kvctl.cli.line.words import Usage, seconds, share, signed_seconds
+from kvctl.cli.line.words import Usage, seconds, spelt
 from kvctl.cli.nodes.localcluster import ClusterName, NodeArg
-from kvctl.effects import Destroys
 from kvctl.output import natural_key, suggest
 from kvnode import config
+from kvnode.protocol.faultkinds import PARTITION, FaultKind, FaultTarget
 
 if TYPE_CHECKING:
     from kvctl.client.blocking import Client
@@ -34,14 +35,14 @@ LinkArg = Annotated[
     str,
     typer.Argument(metavar="NODE[>PEER]", show_default=False, help="The link, in quotes."),
 ]
-ShareArg = Annotated[
-    str,
-    typer.Argument(
-        metavar="SHARE", show_default=False, help="The share of message batches: 30% or 0.3."
-    ),
-]
-TimeArg = Annotated[str, typer.Argument(metavar="TIME", show_default=False)]
 NodesArg = Annotated[str, typer.Argument(metavar="NODE,...", show_default=False)]
+OtherSide = Annotated[
+    str | None, typer.Argument(metavar="[NODE,...]", show_default="all other nodes")
+]
+OneWay = Annotated[bool, typer.Option("--one-way", help="Cut only what the first group sends.")]
+Jitter = Annotated[
+    str, typer.Option("--jitter", metavar="TIME", help="How much the delay may vary.")
+]
 
 
 def _no_jitter(jitter: str | None) -> None:
@@ -51,65 +52,71 @@ def _no_jitter(jitter: str | None) -> None:
 
 NoJitter = Annotated[str | None, typer.Option("--jitter", hidden=True, callback=_no_jitter)]
 FOR = f"{config.FAULT_FOR_MS // 1000}s"
-SIGNED: dict[str, Any] = {"context_settings": {"ignore_unknown_options": True}}
-"""Settings that let `-5s` be a time and not an option."""
-
-
-SHARES = {
-    "drop": (
-        "Drop a share of the messages that a node sends.",
-        "Drop {1} of the messages that {0} sends.",
-    ),
-    "duplicate": (
-        "Send a share of a node's messages twice. Forwarded writes are not affected.",
-        "Send {1} of the messages of {0} twice.",
-    ),
-    "reorder": (
-        "Deliver a share of a node's messages out of order.",
-        "Deliver {1} of the messages of {0} after later ones.",
-    ),
-    "corrupt": (
-        "Corrupt a share of a node's messages. The receivers drop and count them.",
-        "Damage {1} of the messages that {0} sends.",
-    ),
-}
-DISKS = {
-    "full-disk": (
-        "Simulate a full disk. The next write stops the node.",
-        "Fail the next write of {0} as on a full disk. The node then stops.",
-    ),
-    "fail-fsync": (
-        "Make the next fsync of a node fail, which stops the node.",
-        "Fail the next fsync of {0}. The node then stops.",
-    ),
+TARGETS = {
+    FaultTarget.NODE: NodeArg,
+    FaultTarget.NODES: NodesArg,
+    FaultTarget.LINK: LinkArg,
+    FaultTarget.SIDES: NodesArg,
 }
 
 
-def add(app: typer.Typer) -> None:
-    """Add these commands to the group of faults."""
-    effect = Destroys(
-        question="Cut the network between {0} and {1}.",
-        result="{0} is cut off from {1}; {heal} heals",
-        omitted="the other nodes",
-    )
-    command(app, effect)(partition)
-    effect = Destroys(
-        question="Write test keys that expire, and make {0} miss a few of them without a hint.",
-        result="{0} was made to miss a few writes; see Merkle repair",
-    )
-    command(app, effect)(lose_writes)
-    effect = Destroys(question="Delay every message that {0} sends by {1}.")
-    command(app, effect)(delay)
-    for kind, (about, question) in SHARES.items():
-        command(app, Destroys(question=question), kind)(_of_share(kind, about))
-    command(app, Destroys(question="Make each commit of {0} take {1} longer."))(slow_disk)
-    for kind, (about, question) in DISKS.items():
-        command(app, Destroys(question=question), kind)(_of_disk(kind, about))
-    command(app, Destroys(question="Shift the clock of {0} by {1}."), **SIGNED)(skew)
-    effect = Destroys(question="Make the copies of {0} stale by {1} for DynamoDB clients.")
-    command(app, effect)(lag)
-    effect = Destroys(question="Let {0} admit only {1} items of DynamoDB clients a second.")
-    command(app, effect)(throttle)
+def parameter(name: str, annotation: object, default: object = Parameter.empty) -> Parameter:
+    """An argument or a flag of a command."""
+    return Parameter(name, Parameter.KEYWORD_ONLY, annotation=annotation, default=default)
+
+
+def with_parameters(function: Callable[..., None], own: list[Parameter]) -> Callable[..., None]:
+    """Give the command of a fault these parameters, and then the flags that all faults have."""
+    ctl = Parameter("ctl", Parameter.POSITIONAL_ONLY)
+    last = [
+        parameter("yes", Yes, default=False),
+        parameter("dry_run", DryRun, default=False),
+        parameter("name", ClusterName, None),
+    ]
+    function.__signature__ = Signature([ctl, *own, *last])  # type: ignore[attr-defined]
+    return function
+
+
+def command_of(kind: FaultKind) -> Callable[..., None]:
+    """Make the command of a fault that a node carries out for a time."""
+
+    def inject(
+        ctl: Ctl,
+        *,
+        target: str,
+        other: str | None = None,
+        amount: str = "",
+        one_way: bool = False,
+        jitter: str | None = None,
+        for_: str,
+        yes: bool,
+        dry_run: bool,
+        name: str | None,
+    ) -> None:
+        if kind.target is FaultTarget.SIDES:
+            fault = _between_sides(ctl, kind, target, other, one_way=one_way, name=name)
+        else:
+            fault = _new_fault(kind, *_nodes_and_peers(kind, target))
+        if kind.amount is not None:
+            fault = replace(fault, amount=spelt(kind.amount.unit.read, amount))
+        if jitter is not None:
+            fault = replace(fault, jitter_ms=seconds(jitter) * 1000)
+        _carry_out(ctl, fault, for_, yes=yes, dry_run=dry_run, name=name)
+
+    own = [parameter("target", TARGETS[kind.target])]
+    if kind.target is FaultTarget.SIDES:
+        own += [parameter("other", OtherSide, None), parameter("one_way", OneWay, default=False)]
+    if kind.amount is not None:
+        about = f"{kind.amount.about.capitalize()}: {kind.amount.example}."
+        argument = typer.Argument(
+            metavar=kind.amount.unit.placeholder, show_default=False, help=about
+        )
+        own.append(parameter("amount", Annotated[str, argument]))
+        if kind.amount.jitter:
+            own.append(parameter("jitter", Jitter, "0s"))
+        elif kind.target is FaultTarget.LINK:
+            own.append(parameter("jitter", NoJitter, None))
+    return with_parameters(inject, [*own, parameter("for_", For, FOR)])
 
 
 def client_of(ctl: Ctl, name: str | None) -> Client:
@@ -140,45 +147,65 @@ def link(text: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
     return (node,), (peer,) if peer else ()
 
 
-class Order:
-    """A fault as the command line asks for it."""
+def _nodes_and_peers(kind: FaultKind, target: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    if kind.target is FaultTarget.LINK:
+        return link(target)
+    return names(target) if kind.target is FaultTarget.NODES else (target,), ()
 
-    def __init__(
-        self, kind: str, nodes: tuple[str, ...], peers: tuple[str, ...] = (), **fields: Any
-    ) -> None:
-        from kvctl.operate.nodefaults import new_id
-        from kvnode.protocol.faults import Fault
-        from kvnode.protocol.types import NodeId
 
-        named = tuple(map(NodeId, nodes)), tuple(map(NodeId, peers))
-        self.fault: Fault = Fault(new_id(), kind, *named, **fields)
-
-    def carry_out(self, ctl: Ctl, for_: str, *, yes: bool, dry_run: bool, name: str | None) -> None:
-        """Check what the fault would break, ask, set it, and show it."""
-        from kvctl.facts.blast import blast
-        from kvctl.facts.health import unsure_of
-        from kvctl.operate import nodefaults
-        from kvctl.operate.look import look
-        from kvctl.render.faults import faults_view, of_nodes, target_of, value_of
-
-        fault, for_ms = self.fault, round(seconds(for_) * 1000)
-        client = client_of(ctl, name)
-        _check(fault, for_ms, [member.id for member in client.admin.ring().members])
-        there = nodefaults.gather(client)
-        up, unsure = there.faults.keys(), unsure_of(look(client))
-        radius = blast(client.admin.ring(), up, there.each(), fault, unsure)
-        kind = "split the network:" if fault.kind == "partition" else fault.kind
-        what = " ".join(
-            word for word in (kind, target_of(fault), value_of(fault), f"for {for_}") if word
+def _between_sides(
+    ctl: Ctl, kind: FaultKind, one: str, other: str | None, *, one_way: bool, name: str | None
+) -> Fault:
+    if other is None and (printed := re.fullmatch(r"(.+)([|>])(.+)", one)):  # as `fault ls` has it
+        one, joint, other = printed.groups()
+        one_way = one_way or joint == ">"
+    side = names(one)
+    if other is None:
+        members = client_of(ctl, name).admin.ring().members
+        peers: tuple[str, ...] = tuple(
+            sorted((m.id for m in members if m.id not in side), key=natural_key)
         )
-        risks = [QuorumRisk(radius.risk)] if radius.risk else []
-        schema = f"fault.{fault.kind}"
-        if not agreed(ctl, schema, what, risks, yes=yes, dry_run=dry_run, radius=radius):
-            return
-        told = nodefaults.inflict(client, fault, for_ms, ctl.timeout_s)
-        for node in told.failed:
-            ctl.note(f"{node} did not answer, but the other nodes keep the link cut")
-        ctl.show(faults_view(schema, of_nodes(told), time.time_ns() // 1_000_000))
+    else:
+        peers = names(other)
+    return replace(_new_fault(kind, side, peers), one_way=one_way)
+
+
+def _new_fault(kind: FaultKind, nodes: tuple[str, ...], peers: tuple[str, ...]) -> Fault:
+    from kvctl.operate.nodefaults import new_id
+    from kvnode.protocol.faults import Fault
+    from kvnode.protocol.types import NodeId
+
+    return Fault(new_id(), kind.name, tuple(map(NodeId, nodes)), tuple(map(NodeId, peers)))
+
+
+def _carry_out(
+    ctl: Ctl, fault: Fault, for_: str, *, yes: bool, dry_run: bool, name: str | None
+) -> None:
+    """Check what the fault would break, ask, set it, and show it."""
+    from kvctl.facts.blast import blast
+    from kvctl.facts.health import unsure_of
+    from kvctl.operate import nodefaults
+    from kvctl.operate.look import look
+    from kvctl.render.faults import faults_view, of_nodes, target_of, value_of
+
+    for_ms = round(seconds(for_) * 1000)
+    client = client_of(ctl, name)
+    _check(fault, for_ms, [member.id for member in client.admin.ring().members])
+    there = nodefaults.gather(client)
+    up, unsure = there.faults.keys(), unsure_of(look(client))
+    radius = blast(client.admin.ring(), up, there.each(), fault, unsure)
+    kind = "split the network:" if fault.kind == PARTITION else fault.kind
+    what = " ".join(
+        word for word in (kind, target_of(fault), value_of(fault), f"for {for_}") if word
+    )
+    risks = [QuorumRisk(radius.risk)] if radius.risk else []
+    schema = f"fault.{fault.kind}"
+    if not agreed(ctl, schema, what, risks, yes=yes, dry_run=dry_run, radius=radius):
+        return
+    told = nodefaults.inflict(client, fault, for_ms, ctl.timeout_s)
+    for node in told.failed:
+        ctl.note(f"{node} did not answer, but the other nodes keep the link cut")
+    ctl.show(faults_view(schema, of_nodes(told), time.time_ns() // 1_000_000))
 
 
 def _check(fault: Fault, for_ms: int, members: list[str]) -> None:
@@ -197,44 +224,9 @@ def _check(fault: Fault, for_ms: int, members: list[str]) -> None:
         raise Invalid(problem, suggest("kvctl fault {} --help", fault.kind))
 
 
-def partition(
-    ctl: Ctl,
-    one: NodesArg,
-    other: Annotated[
-        str | None, typer.Argument(metavar="[NODE,...]", show_default="all other nodes")
-    ] = None,
-    one_way: Annotated[
-        bool, typer.Option("--one-way", help="Cut only what the first group sends.")
-    ] = False,
-    for_: For = FOR,
-    yes: Yes = False,
-    dry_run: DryRun = False,
-    name: ClusterName = None,
-) -> None:
-    """Partition the network between two groups of nodes. Clients still reach both groups."""
-    if other is None and (printed := re.fullmatch(r"(.+)([|>])(.+)", one)):  # as `fault ls` has it
-        one, joint, other = printed.groups()
-        one_way = one_way or joint == ">"
-    side = names(one)
-    if other is None:
-        members = client_of(ctl, name).admin.ring().members
-        peers: tuple[str, ...] = tuple(
-            sorted((m.id for m in members if m.id not in side), key=natural_key)
-        )
-    else:
-        peers = names(other)
-    order = Order("partition", side, peers, one_way=one_way)
-    order.carry_out(ctl, for_, yes=yes, dry_run=dry_run, name=name)
-
-
 def lose_writes(
     ctl: Ctl, node: NodeArg, yes: Yes = False, dry_run: DryRun = False, name: ClusterName = None
 ) -> None:
-    """Make a node miss a few writes, for Merkle repair to find.
-
-    This writes 1,000 test keys to one partition. The node misses three, and no hint is kept. The
-    keys have a random prefix and expire after 10 to 20 minutes. No other key is touched.
-    """
     from kvctl.operate import lostwrites
     from kvctl.render.faults import lost_writes_view
 
@@ -243,116 +235,3 @@ def lose_writes(
     what = f"write {lostwrites.KEYS:,} test keys, of which {node} misses {lostwrites.LOST_KEYS}"
     if agreed(ctl, "fault.lose-writes", what, (), yes=yes, dry_run=dry_run):
         ctl.show(lost_writes_view(plan, lostwrites.lose_writes(client, plan)))
-
-
-def delay(
-    ctl: Ctl,
-    target: LinkArg,
-    by: TimeArg,
-    jitter: Annotated[
-        str, typer.Option("--jitter", metavar="TIME", help="How much the delay may vary.")
-    ] = "0s",
-    for_: For = FOR,
-    yes: Yes = False,
-    dry_run: DryRun = False,
-    name: ClusterName = None,
-) -> None:
-    """Delay the messages that a node sends, for example by 100ms. Their order is kept."""
-    order = Order(
-        "delay", *link(target), amount=seconds(by) * 1000, jitter_ms=seconds(jitter) * 1000
-    )
-    order.carry_out(ctl, for_, yes=yes, dry_run=dry_run, name=name)
-
-
-def _of_share(kind: str, about: str) -> Callable[..., None]:
-    """Make the command for a fault that concerns a share of what a node sends."""
-
-    def strike(
-        ctl: Ctl,
-        target: LinkArg,
-        part: ShareArg,
-        jitter: NoJitter = None,
-        for_: For = FOR,
-        yes: Yes = False,
-        dry_run: DryRun = False,
-        name: ClusterName = None,
-    ) -> None:
-        Order(kind, *link(target), amount=share(part)).carry_out(
-            ctl, for_, yes=yes, dry_run=dry_run, name=name
-        )
-
-    strike.__doc__ = about
-    return strike
-
-
-def _of_disk(kind: str, about: str) -> Callable[..., None]:
-    """Make the command for a fault that stops a node."""
-
-    def strike(
-        ctl: Ctl,
-        node: NodeArg,
-        for_: For = FOR,
-        yes: Yes = False,
-        dry_run: DryRun = False,
-        name: ClusterName = None,
-    ) -> None:
-        Order(kind, (node,)).carry_out(ctl, for_, yes=yes, dry_run=dry_run, name=name)
-
-    strike.__doc__ = about
-    return strike
-
-
-def slow_disk(
-    ctl: Ctl,
-    node: NodeArg,
-    by: TimeArg,
-    for_: For = FOR,
-    yes: Yes = False,
-    dry_run: DryRun = False,
-    name: ClusterName = None,
-) -> None:
-    """Slow down every disk commit of a node, for example by 200ms."""
-    order = Order("slow-disk", (node,), amount=seconds(by) * 1000)
-    order.carry_out(ctl, for_, yes=yes, dry_run=dry_run, name=name)
-
-
-def skew(
-    ctl: Ctl,
-    node: NodeArg,
-    by: TimeArg,
-    for_: For = FOR,
-    yes: Yes = False,
-    dry_run: DryRun = False,
-    name: ClusterName = None,
-) -> None:
-    """Set the wall clock of a node forward (5s) or back (-5s)."""
-    order = Order("skew", (node,), amount=signed_seconds(by) * 1000)
-    order.carry_out(ctl, for_, yes=yes, dry_run=dry_run, name=name)
-
-
-def lag(
-    ctl: Ctl,
-    nodes: NodesArg,
-    by: TimeArg,
-    for_: For = FOR,
-    yes: Yes = False,
-    dry_run: DryRun = False,
-    name: ClusterName = None,
-) -> None:
-    """Make DynamoDB reads without ConsistentRead stale, for example by 2s."""
-    order = Order("lag", names(nodes), amount=seconds(by) * 1000)
-    order.carry_out(ctl, for_, yes=yes, dry_run=dry_run, name=name)
-
-
-def throttle(
-    ctl: Ctl,
-    nodes: NodesArg,
-    rate: Annotated[int, typer.Argument(metavar="RATE", show_default=False)],
-    for_: For = FOR,
-    yes: Yes = False,
-    dry_run: DryRun = False,
-    name: ClusterName = None,
-) -> None:
-    """Limit how many DynamoDB items per second a node accepts."""
-    order = Order("throttle", names(nodes), amount=rate)
-    order.carry_out(ctl, for_, yes=yes, dry_run=dry_run, name=name)

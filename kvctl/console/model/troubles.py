@@ -25,7 +25,7 @@ from kvctl.facts.quorums import Quorums, side_text
 from kvctl.facts.rules import FAIL, OK, Finding, findings
 from kvctl.output import natural_key
 from kvctl.render.faults import Listed
-from kvnode.protocol import faults as inside
+from kvnode.protocol.faultkinds import PARTITION
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.ring import Ring
 
@@ -248,10 +248,10 @@ def _sides(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
     why = "no message gets from one side to the other"
     heals = "when the nodes reach each other"
     command: tuple[str, ...] = ()
-    cuts = [fault for fault in view.faults if fault.kind == inside.PARTITION]
+    cuts = [fault for fault in view.faults if fault.kind == PARTITION]
     if cuts:
         last = max(cuts, key=lambda fault: fault.expires or 0)
-        why = f"fault {', '.join(fault.id for fault in cuts)}: {fault_name(inside.PARTITION)}"
+        why = f"fault {', '.join(fault.id for fault in cuts)}: {fault_name(PARTITION)}"
         heals = end_text(last, now_ms)
         command = ("fault", "heal", cuts[0].id if len(cuts) == 1 else "--all")
     yield Trouble(
@@ -326,14 +326,14 @@ def _faults(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
     """Faults that no other trouble names."""
     named = {row.faults[0].id for row in view.rows if row.faults and _is_away(row)}
     if len(view.quorums.sides) > 1:
-        named |= {fault.id for fault in view.faults if fault.kind == inside.PARTITION}
+        named |= {fault.id for fault in view.faults if fault.kind == PARTITION}
     for fault in view.faults:
         if fault.id in named:
             continue
         value = f" {fault.value}" if fault.value else ""
         yield Trouble(
             key=f"fault {fault.id}",
-            level=DEGRADED if fault.kind == inside.PARTITION else NOTE,
+            level=DEGRADED if fault.kind == PARTITION else NOTE,
             what=f"{fault_name(fault.kind)} {fault.target}{value}",
             why=f"fault {fault.id} is {fault.state}",
             heals=end_text(fault, now_ms),

@@ -209,10 +209,11 @@ class Faults(Page):
 
 def kind_lines(width: int, height: int) -> list[Line]:
     """Explain every kind of fault; where there is no room for that, name them all."""
+    column = max(map(len, KINDS)) + 2
     lines = [
         part
         for name, kind in KINDS.items()
-        for part in folded(((f"{name:<12}", "accent"), kind.about), width)
+        for part in folded(((f"{name:<{column}}", "accent"), kind.about), width)
     ]
     names = wrap(", ".join(KINDS), max(12, width), break_on_hyphens=False)
     return lines if len(lines) <= height else [((row, "accent"),) for row in names]

@@ -74,7 +74,7 @@ def _in_order(kinds: Iterable[Kind]) -> list[Asked]:
     fields: dict[str, Asked] = {}
     for kind in kinds:
         for place, asked in enumerate(kind.asked):
-            fields[asked.name] = asked
+            fields.setdefault(asked.name, asked)
             places[asked.name] = max(place, places.get(asked.name, 0))
     return sorted(fields.values(), key=lambda asked: places[asked.name])
 

@@ -17,26 +17,14 @@ from kvctl.facts.evidence import Evidence
 from kvctl.facts.rules import Finding
 from kvctl.output import show, suggest
 from kvnode.protocol import events
-from kvnode.protocol import faults as kinds
+from kvnode.protocol.faultkinds import FAULT_KINDS
 
 SLACK_MS = 6_000
 """Nodes notice a fault, and its end, so much later."""
 START_MS = 20_000
 """A node may take so long to start after its fault was healed."""
-ENDS_PROCESS = ("kill", "wipe", "stop", kinds.FULL_DISK, kinds.FAIL_FSYNC)
-CAUSES = {
-    ("restart loop", ""): ENDS_PROCESS,
-    ("crash", ""): ENDS_PROCESS,
-    ("member down", ""): (*ENDS_PROCESS, "pause"),
-    ("stalled process", "paused"): ("pause",),
-    ("bad link", "loss"): (kinds.DROP, kinds.CORRUPT),
-    ("bad link", "delay"): (kinds.DELAY, kinds.REORDER),
-    ("network partition", ""): (kinds.PARTITION,),
-    ("slow disk", ""): (kinds.SLOW_DISK,),
-    ("full disk", ""): (kinds.NEARLY_FULL_DISK,),
-    ("failed check", "clock skew"): (kinds.SKEW,),
-}
-"""A rule and the variant of its finding -> the kinds of faults that cause it."""
+ABOUT_STARTS = ("restart loop", "crash")
+"""These findings are about starts of a node, each of which needs a fault before it."""
 ONE_NODE_SUFFICES = ("bad link", "failed check")
 """These findings also name the peers of the node that has the fault."""
 
@@ -79,13 +67,14 @@ def ended_injections(history: ClusterHistory) -> list[Injection]:
 
 def labelled(finding: Finding, injections: Sequence[Injection], history: ClusterHistory) -> Finding:
     """The finding, with its label and with advice to heal if these faults explain it."""
-    causes = CAUSES.get((finding.rule, finding.variant), ())
+    named = finding.rule, finding.variant
+    causes = [name for name, kind in FAULT_KINDS.items() if named in kind.explains]
     by_node = []
     for node in finding.subjects:
         own = [f for f in injections if f.kind in causes and show(f.node) == node]
         if finding.rule == "bad link":
             own = [fault for fault in own if _strikes_link(fault, finding.subjects)]
-        explain = _behind_starts if causes is ENDS_PROCESS else _spanning
+        explain = _behind_starts if finding.rule in ABOUT_STARTS else _spanning
         by_node.append(explain(finding, own, history))
     if not all(by_node) and finding.rule not in ONE_NODE_SUFFICES:
         return finding

@@ -22,7 +22,8 @@ from kvnode.core.state.modes import strong_here
 from kvnode.core.state.room import record_fits
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import ABSENT, NEVER, Held, merge_held
-from kvnode.protocol.faults import LOSE_WRITES, Fault, lost_marker
+from kvnode.protocol.faultkinds import LOSE_WRITES
+from kvnode.protocol.faults import Fault, lost_marker
 from kvnode.protocol.messages import (
     BatchAnswer,
     ReadReplica,

@@ -45,7 +45,8 @@ from kvnode.protocol.dynamodb.messages import (
     TableRequest,
 )
 from kvnode.protocol.dynamodb.stored import encode_json, unpack_item
-from kvnode.protocol.faults import DELAY, LAG, SLOW_DISK, THROTTLE, Fault
+from kvnode.protocol.faultkinds import DELAY, LAG, SLOW_DISK, THROTTLE
+from kvnode.protocol.faults import Fault
 from kvnode.protocol.types import ClientId, Millis, NodeId
 
 STAMPING = Stamping(ITEMS, ENTRIES, lambda value: unpack_item(value).stamp)

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from kvnode.config import Settings
 from kvnode.protocol import faults as inside
+from kvnode.protocol.faultkinds import FAULT_KINDS, AmountUnit, FaultEnd, FaultLayer, kinds_in
 from kvnode.protocol.ring import SPREAD
 from kvnode.protocol.types import ALL, DEFAULT, NodeId
 from kvnode.sim.judge.redis import Words
@@ -37,10 +38,12 @@ class PlannedFault(Struct, frozen=True, kw_only=True):
     others: tuple[str, ...] = ()
     """For a partition, the other side. For another fault on links, the receivers; empty for all."""
     one_way: bool = False
-    amount: int = 0
-    """Milliseconds of delay, slow-disk and skew; per cent for `SHARES`."""
-    jitter: int = 0
+    amount: int | float = 0
+    """Per cent for `SHARES`; otherwise as in `Fault`, which has times in milliseconds."""
+    jitter: int | float = 0
     """By how many milliseconds a delay may differ."""
+    part: str = ""
+    """What it damages, if its kind has parts."""
 
     def as_order(self, name: str) -> inside.Fault:
         """The fault as an order to a real node. Only for kinds that are `INSIDE` one."""
@@ -56,13 +59,22 @@ class PlannedFault(Struct, frozen=True, kw_only=True):
         )
 
 
-PROCESS = ("kill", "stop", "wipe", "pause")
-"""Faults of a whole process. All others happen inside a node."""
-BAD_DISKS = ("fail-fsync", "full-disk")
-"""Faults of a disk that end the process of a node that writes."""
-INSIDE, LINKS, SHARES = inside.KINDS, inside.LINKS, inside.SHARES
-KINDS = (*PROCESS, *INSIDE)
-"""The same words as in `kvctl fault`."""
+KINDS = tuple(name for name, kind in FAULT_KINDS.items() if not kind.not_in_scenarios)
+"""The kinds of `kvctl fault` that a case can have."""
+PROCESS = kinds_in(FaultLayer.PROCESS)
+INSIDE = tuple(
+    name for name in KINDS if FAULT_KINDS[name].is_inside and FAULT_KINDS[name].has_duration
+)
+"""Faults that a node carries out for a time."""
+BAD_DISKS = tuple(name for name in KINDS if FAULT_KINDS[name].ends is FaultEnd.TIMER_OR_EXIT)
+"""Faults that end the process of a node that writes."""
+SHARES = tuple(
+    name
+    for name, kind in FAULT_KINDS.items()
+    if kind.amount and kind.amount.unit is AmountUnit.SHARE
+)
+TEST_KEYS_DB = 1
+"""The database of the keys that a fault writes. The clients of a scenario use database 0."""
 RESHAPES = ("join", "leave", "replace", "cancel", "regroup")
 """The same words as in `kvctl cluster`."""
 
@@ -224,8 +236,8 @@ class Case(Struct, frozen=True, kw_only=True):
 
     @property
     def disks_lost(self) -> bool:
-        """Whether some disk is lost for good: it is wiped, or an operator replaces its node."""
-        wiped = any(fault.kind == "wipe" for fault in self.faults)
+        """Whether some disk loses data for good: by a fault, or as an operator replaces its node."""
+        wiped = any(FAULT_KINDS[fault.kind].loses_data for fault in self.faults)
         return wiped or any(change.kind == "replace" for change in self.changes)
 
 

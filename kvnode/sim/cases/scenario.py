@@ -33,15 +33,15 @@ from msgspec import Struct, field
 
 from kvnode import config
 from kvnode.config.tomlfile import TomlError, convert, parse_toml
+from kvnode.protocol.faultkinds import FAULT_KINDS, AmountUnit, FaultKind, FaultTarget
 from kvnode.protocol.faults import problem_of, time_problem
+from kvnode.protocol.spelling import Misspelt
 from kvnode.protocol.types import MODES
-from kvnode.sim.cases.breaker import FAULTS
 from kvnode.sim.cases.case import (
     AN_OWNER,
     ANY_NODE,
     INSIDE,
     KINDS,
-    LINKS,
     RESHAPES,
     SHARES,
     Case,
@@ -55,10 +55,8 @@ from kvnode.sim.world.clock import derive
 
 Read = TypeVar("Read")
 _FAULT = re.compile(r"\s*\[\[\s*fault\s*\]\]")
-_TIME = re.compile(r"(?=.)(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9})s)?(?:(\d{1,9})ms)?")
-_UNITS = (3_600_000, 60_000, 1_000, 1)
-_WORDS = ("kind", "mode", "via", "node", "peer", "from", "to")
-AMOUNTS = tuple(name for name, kind in FAULTS.items() if kind.amounts)
+_WORDS = ("kind", "mode", "via", "node", "peer", "from", "to", "part")
+LASTS = "5s"
 NODES_MAX, SECONDS_MAX, OPS_MAX, FAULTS_MAX = 64, 86_400, 5_000_000, 100_000
 
 
@@ -81,7 +79,8 @@ class Break(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     kind: str
     at: str | None = None
     every: str | None = None
-    lasts: str = field(name="for", default="5s")
+    lasts: str | None = field(name="for", default=None)
+    """`LASTS` if nothing is said."""
     node: str | None = None
     """`any` if nothing is said."""
     peer: str | None = None
@@ -91,10 +90,11 @@ class Break(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """All other nodes if nothing is said. A node on neither side is a bridge."""
     one_way: bool | None = None
     amount: str | None = None
-    """A time for delay, slow-disk and skew (`-1h` is `-60m`); a share for drop, duplicate, reorder
-    and corrupt: `30%`."""
+    """As on the command line: `200ms`, `-1h`, `30%`."""
     jitter: str | None = None
     """By how much a delay may differ."""
+    part: str | None = None
+    """What is damaged, as by `--part`."""
 
 
 class WantedChange(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -263,7 +263,7 @@ def case_of(
             raise ScenarioWrong(f"{where} ({wanted.kind}): {error}") from error
     faults.sort(key=lambda fault: fault.at_ms)
     # Where a disk is lost, one copy is no promise.
-    lost = any(fault.kind == "wipe" for fault in faults) or any(
+    lost = any(FAULT_KINDS[fault.kind].loses_data for fault in faults) or any(
         one.kind == "replace" for one in scenario.change
     )
     single = load.mixed_counts and not lost
@@ -310,9 +310,12 @@ def _changes(scenario: Scenario) -> tuple[Reshape, ...]:
 
 
 def _faults(rng: Random, wanted: Break, scenario: Scenario) -> list[PlannedFault]:
-    if wanted.kind not in KINDS:
+    kind = FAULT_KINDS.get(wanted.kind)
+    if kind is None:
         raise ScenarioWrong(f"unknown kind; use one of {', '.join(KINDS)}")
-    if problem := _out_of_place(wanted):
+    if kind.not_in_scenarios:
+        raise ScenarioWrong(f"a scenario cannot have this kind: {kind.not_in_scenarios}")
+    if problem := _out_of_place(wanted, kind):
         raise ScenarioWrong(problem)
     if (wanted.at is None) == (wanted.every is None):
         raise ScenarioWrong('give either a time, at = "5s", or an interval, every = "3s..8s"')
@@ -338,7 +341,8 @@ def _faults(rng: Random, wanted: Break, scenario: Scenario) -> list[PlannedFault
 def _one(rng: Random, wanted: Break, scenario: Scenario, at_ms: int) -> PlannedFault:
     names = [f"n{i}" for i in range(1, scenario.nodes + 1)]
     others: tuple[str, ...] = ()
-    if wanted.kind != "partition":
+    kind = FAULT_KINDS[wanted.kind]
+    if kind.target is not FaultTarget.SIDES:
         struck = _nodes(rng, wanted.node or "any", names)
         if wanted.peer is not None:
             others = _nodes(rng, wanted.peer, [name for name in names if name not in struck])
@@ -351,13 +355,16 @@ def _one(rng: Random, wanted: Break, scenario: Scenario, at_ms: int) -> PlannedF
             raise ScenarioWrong("a partition needs two sides: leave a node out of `from`")
     fault = PlannedFault(
         at_ms=at_ms,
-        lasts_ms=_drawn(rng, wanted.lasts),
+        lasts_ms=_drawn(rng, LASTS if wanted.lasts is None else wanted.lasts)
+        if kind.has_duration
+        else 1,
         kind=wanted.kind,
         nodes=struck,
         others=others,
         one_way=bool(wanted.one_way),
-        amount=_amount(wanted),
-        jitter=_time(wanted.jitter or "0ms"),
+        amount=_amount(wanted, kind),
+        jitter=_number(AmountUnit.TIME, wanted.jitter or "0ms"),
+        part=wanted.part or next(iter(kind.parts), ""),
     )
     problem = time_problem(fault.lasts_ms)
     if wanted.kind in INSIDE and not problem:
@@ -367,26 +374,28 @@ def _one(rng: Random, wanted: Break, scenario: Scenario, at_ms: int) -> PlannedF
     return fault
 
 
-def _out_of_place(wanted: Break) -> str:
+def _out_of_place(wanted: Break, kind: FaultKind) -> str:
     """Which word does not fit this kind of fault, or is missing; empty if all is well."""
-    cut = wanted.kind == "partition"
+    cut = kind.target is FaultTarget.SIDES
     for name, given, fits in (
         ("node", wanted.node, not cut),
-        ("peer", wanted.peer, wanted.kind in LINKS and not cut),
+        ("peer", wanted.peer, kind.target is FaultTarget.LINK),
         ("from", wanted.side, cut),
         ("to", wanted.other, cut),
         ("one_way", wanted.one_way, cut),
-        ("jitter", wanted.jitter, wanted.kind == "delay"),
-        ("amount", wanted.amount, wanted.kind in AMOUNTS),
+        ("jitter", wanted.jitter, kind.amount and kind.amount.jitter),
+        ("amount", wanted.amount, kind.amount),
+        ("part", wanted.part, kind.parts),
+        ("for", wanted.lasts, kind.has_duration),
     ):
         if given is not None and not fits:
             return f"this kind takes no `{name}`: remove it"
     if cut and wanted.side is None:
         return 'a partition needs `from`: from = "n1,n2", or from = "any 2"'
-    if wanted.kind in AMOUNTS and wanted.amount is None:
-        return (
-            'this kind needs an amount: "200ms", or "30%" for drop, duplicate, reorder and corrupt'
-        )
+    if kind.amount and wanted.amount is None:
+        return f'this kind needs an amount ({kind.amount.about}): amount = "{kind.amount.example}"'
+    if wanted.part not in (None, *kind.parts):
+        return f"part must be one of {', '.join(kind.parts)}, not {wanted.part!r}"
     return ""
 
 
@@ -410,16 +419,19 @@ def _nodes(rng: Random, text: str, names: list[str]) -> tuple[str, ...]:
     return chosen
 
 
-def _amount(wanted: Break) -> int:
-    text = wanted.amount
-    if text is None:
+def _amount(wanted: Break, kind: FaultKind) -> float:
+    if wanted.amount is None or kind.amount is None:
         return 0
-    if wanted.kind in SHARES:
-        match = re.fullmatch(r"(\d{1,3})%", text)
-        if match is None or int(match[1]) > 100:
-            raise ScenarioWrong(f"amount {text!r} is not a percentage: write 30%")
-        return int(match[1])
-    return -_time(text[1:]) if wanted.kind == "skew" and text.startswith("-") else _time(text)
+    return _number(kind.amount.unit, wanted.amount, 100 if kind.name in SHARES else 1)
+
+
+def _number(unit: AmountUnit, text: str, factor: int = 1) -> float:
+    """An amount, as an integer if it is whole. Raises `ScenarioWrong`."""
+    try:
+        number = round(unit.read(text) * factor, 9)
+    except Misspelt as error:
+        raise ScenarioWrong(str(error)) from error
+    return int(number) if number.is_integer() else number
 
 
 def heals_within_ms(scenario: Scenario) -> int | None:
@@ -436,10 +448,7 @@ def _named(name: str, text: str) -> int:
 
 
 def _time(text: str) -> int:
-    match = _TIME.fullmatch(text)
-    if match is None:
-        raise ScenarioWrong(f"{text!r} is not a duration: write 250ms, 30s or 5m")
-    return sum(int(count) * ms for count, ms in zip(match.groups("0"), _UNITS, strict=True))
+    return round(_number(AmountUnit.TIME, text))
 
 
 def _span(text: str) -> tuple[int, int]:

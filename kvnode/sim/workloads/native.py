@@ -19,6 +19,7 @@ from kvnode.protocol.messages import Condition, Failed, Get, Got, Put, Scan, Wri
 from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.types import ALL, DEFAULT, MODES, STRONG, NodeId, Record
 from kvnode.sim.cases import calm, variations
+from kvnode.sim.cases.breaker import LOST_PREFIX
 from kvnode.sim.cases.case import NATIVE, Case, Kind, Load, PlannedOp, plan
 from kvnode.sim.cases.registers import judge_registers, shown
 from kvnode.sim.cases.report import CaseReport
@@ -238,7 +239,8 @@ class NativeWorkload(Workload):
 
     def _on_disks(self) -> Ending:
         final = self.world.final()
-        return Ending({key: final[key] for key in final if key.startswith(self._prefix)}, {}, [])
+        own = [k for k in final if k.startswith(self._prefix) and not k.startswith(LOST_PREFIX)]
+        return Ending({key: final[key] for key in own}, {}, [])
 
     def settle(self) -> None:
         self._ending = self._on_disks()  # before the reads, which would repair what they find

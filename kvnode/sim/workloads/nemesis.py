@@ -60,6 +60,7 @@ class Nemesis(Workload):
         waits = any(receiver.wait_ms for receiver in receivers) and not world.shaped
         waits |= bool(case.changes) and any(fault.kind == "wipe" for fault in case.faults)
         world.converge(HEALS_WITHIN_MS + waits * world.settings.write_deadline_ms)
+        self.breaker.scrub(HEALS_WITHIN_MS + world.settings.write_deadline_ms)
         self.healed_ms = max(self.healed_ms or 0, int(world.now_ms - began_ms))
         if case.load.mode == "strong":
             world.run_until(lambda: world.voting, HEALS_WITHIN_MS)

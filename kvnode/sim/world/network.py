@@ -59,11 +59,11 @@ class Weather(NamedTuple):
     """How much longer each frame takes."""
     jitter: Tenths = 0
     """By how much that may differ."""
-    loss: int = 0
-    duplication: int = 0
-    overtaken: int = 0
+    loss: float = 0
+    duplication: float = 0
+    overtaken: float = 0
     """Share of frames that are held back, so that later ones pass."""
-    corruption: int = 0
+    corruption: float = 0
 
 
 CLEAR = Weather()
@@ -150,18 +150,22 @@ class Network:
 
     def _through(self, parcel: Parcel, weather: Weather, *, once: bool) -> None:
         """Send a frame over a link that has weather."""
-        chance = self._rng.randrange
-        if chance(100) < weather.loss:
+        if self._happens(weather.loss):
             return
-        late = weather.delay + chance(-weather.jitter, weather.jitter + 1)
-        if not once and chance(100) < weather.duplication:
+        late = weather.delay + self._rng.randrange(-weather.jitter, weather.jitter + 1)
+        if not once and self._happens(weather.duplication):
             self._ship(parcel, late)
-        if chance(100) < weather.overtaken:
+        if self._happens(weather.overtaken):
             late += tenths(config.FAULT_OVERTAKEN_MS)
-        if chance(100) < weather.corruption:
+        if self._happens(weather.corruption):
             self.spoilt += 1
             parcel = replace(parcel, frame=spoilt(parcel.frame, parcel.frame[0] + 1, self._rng))
         self._ship(parcel, late)
+
+    def _happens(self, percent: float) -> bool:
+        """Draw whether something of this likelihood happens."""
+        left = percent - self._rng.randrange(100)
+        return self._rng.random() < left if 0 < left < 1 else left > 0
 
     def _ship(self, parcel: Parcel, late: Tenths = 0) -> None:
         low, high = self.delay

@@ -21,6 +21,7 @@ import pytest
 from kvctl.cli.line.running import Ctl, Shared
 from kvctl.cli.line.tree import invoke, tree_of
 from kvctl.output import FORMATS, Stream, Table, View, write, write_stream
+from kvnode.protocol.faultkinds import FAULT_KINDS
 from tests.conftest import Kvctl
 from tests.releases.surface import columns_fact, moved_columns
 
@@ -87,20 +88,11 @@ RUNS = {
     "repair resume": "",
     "repair waive": "--dry-run",
     "repair scrub": "",
-    "fault bitrot": "n1 --dry-run",
     "fault ls": "",
     "fault heal": "--all",
-    "fault partition": "n1 n2 --dry-run",
-    "fault delay": "n3 1ms --dry-run",
-    "fault slow-disk": "n3 1ms --dry-run",
-    "fault lose-writes": "n3 --dry-run",
-    "fault lag": "n3 1s --dry-run",
-    "fault throttle": "n3 5 --dry-run",
-    "fault skew": "n3 1s --dry-run",
-    **{f"fault {kind}": "n3 1% --dry-run" for kind in ("drop", "duplicate", "reorder", "corrupt")},
     **{
-        f"fault {kind}": "n3 --dry-run"
-        for kind in ("kill", "stop", "pause", "wipe", "restart", "full-disk", "fail-fsync")
+        f"fault {name}": f"n3 {kind.amount.example if kind.amount else ''} --dry-run"
+        for name, kind in FAULT_KINDS.items()
     },
     "auth new": "ann --dir {home}/keys",
     "auth ls": "--dir {home}/keys",

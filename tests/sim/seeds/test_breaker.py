@@ -8,10 +8,15 @@ from collections.abc import Callable
 
 import pytest
 
+from kvctl.scenarios.simulating import run
+from kvnode.protocol.faultkinds import FAULT_KINDS
 from kvnode.protocol.types import ALL, NodeId
 from kvnode.sim.cases.breaker import Breaker
-from kvnode.sim.cases.case import PlannedFault
+from kvnode.sim.cases.case import KINDS, PlannedFault
+from kvnode.sim.cases.scenario import case_of, parse
 from kvnode.sim.world.world import World
+from tests.harness.cases import some
+from tests.harness.faults import NODE, scenario_of
 from tests.harness.sim.stories import all_is_well
 
 N1, N2, N3 = (NodeId(f"n{i}") for i in (1, 2, 3))
@@ -134,3 +139,65 @@ def test_a_node_whose_disk_was_full_in_its_last_turn_is_started_again() -> None:
     breaker.mend()
     world.run(1_000)
     assert (world.node("n1").up, world.node("n1").boot) == (True, 2)
+
+
+def is_down(world):
+    return not world.serves(NODE)
+
+
+def has_weather(field):
+    return lambda world: any(getattr(link, field) for link in world.network.weather.values())
+
+
+def is_cut_off(world):
+    return N3 in world.node("n1").local.peers.avoided
+
+
+EFFECTS = {
+    **dict.fromkeys(("kill", "stop", "pause", "wipe", "full-disk", "fail-fsync"), is_down),
+    "restart": lambda world: world.node(NODE).boot > 1,
+    "partition": is_cut_off,
+    "delay": has_weather("delay"),
+    "drop": has_weather("loss"),
+    "duplicate": has_weather("duplication"),
+    "reorder": has_weather("overtaken"),
+    "corrupt": has_weather("corruption"),
+    "slow-disk": lambda world: world.disk(NODE).commit[0] == 2_000,
+    "nearly-full-disk": lambda world: N3 in world.node("n1").local.peers.full,
+    "bitrot": lambda world: world.node(NODE).local.counters["damaged_keys_found"] > 0,
+    "skew": lambda world: world.node(NODE).clock.skew_ms == 5_000,
+    "lose-writes": lambda world: len(world.disk("n1").keys) == len(world.disk(NODE).keys) + 3,
+}
+"""Whether the effect of a kind shows at `NODE`, for the example of its row."""
+
+
+@pytest.mark.parametrize("name", KINDS)
+def test_each_kind_of_a_scenario_shows_and_ends(name):
+    kind, world = FAULT_KINDS[name], World(1, q=16)
+    world.wait(world.put("k", "v", via="n1", w=ALL))
+    Breaker(world, case_of(parse(scenario_of(kind, lasts="3s")), name).faults)
+    assert not EFFECTS[name](world)
+
+    world.run(2_050)
+    world.put("k", "w", via="n1")
+    world.run_until(lambda: EFFECTS[name](world), 2_500)
+
+    world.run(5_000)
+    world.converge()
+    assert world.serves(NODE) and world.disk(NODE).holds(b"k") == world.disk("n1").holds(b"k")
+    assert not (kind.has_duration and EFFECTS[name](world))
+
+
+@pytest.mark.parametrize("mode", ["eventual", "strong"])
+@pytest.mark.parametrize(
+    "name", some(KINDS, "restart", "nearly-full-disk", "bitrot", "lose-writes")
+)
+def test_a_scenario_with_one_kind_keeps_the_promises(name, mode):
+    text = scenario_of(FAULT_KINDS[name]) + f'[workload]\nmode = "{mode}"\nscans = 20\n'
+    report = run(case_of(parse(text), name))
+    assert report.passed and report.faults == {name: 1}, report.judgement.violations
+
+
+def test_a_share_below_one_per_cent_is_not_rounded():
+    network = World(1).network
+    assert 60 < sum(network._happens(0.5) for _ in range(20_000)) < 140

@@ -17,7 +17,8 @@ from kvctl.cli import run as kvctl
 from kvctl.scenarios.simulating import Wanted, run, run_all, shrunk
 from kvnode import config
 from kvnode.core.state.outbox import Outbox
-from kvnode.sim.cases.case import KINDS, Case
+from kvnode.sim.cases.breaker import FAULTS
+from kvnode.sim.cases.case import Case
 from kvnode.sim.cases.shrink import numbers, shrink, spans
 from kvnode.sim.presets import draw
 from tests.harness.cases import later, many, some
@@ -86,8 +87,9 @@ def test_the_profiles_differ_as_they_say() -> None:
     assert not draw(1, "calm").faults
     cases = [draw(seed, "hostile", minutes=1) for seed in range(60)]
     kinds = [{fault.kind for fault in case.faults} for case in cases]
-    assert set.union(*kinds) == set(KINDS)
-    assert all(len(some) < len(KINDS) - 2 for some in kinds)
+    drawn = {"wipe", *(name for name, kind in FAULTS.items() if "hostile" in kind.profiles)}
+    assert set.union(*kinds) == drawn and len(drawn) >= 14
+    assert all(len(some) < len(drawn) - 2 for some in kinds)
     rough = {fault.kind for seed in range(60) for fault in draw(seed, "rough", minutes=1).faults}
     assert not rough & {"wipe", "fail-fsync"}
 
