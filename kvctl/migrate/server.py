@@ -10,7 +10,7 @@ import os
 import re
 from collections import Counter
 from collections.abc import Iterable
-from contextlib import suppress
+from contextlib import ExitStack, closing, suppress
 from typing import Any
 from urllib.parse import parse_qsl, unquote, urlsplit
 
@@ -85,6 +85,27 @@ def _connect_member(node: list[Any], options: dict[str, Any]) -> RedisPrimary:
     raise NoEndpoint(failure, f"{hint}, or add {ANY_NAME} beside ssl_ca_certs")
 
 
+def _is_member(primary: RedisPrimary, node: list[Any], others: Iterable[RedisPrimary]) -> bool:
+    """Whether a connection leads to this node of CLUSTER SLOTS. A server that does not tell its id must at
+    least be a primary, and none of the others.
+    """
+    if node[2:]:
+        with suppress(Refused):
+            return bool(primary.call("CLUSTER", "MYID") == node[2])
+    run_id = primary.about.get("run_id")
+    is_other = bool(run_id) and any(other.about.get("run_id") == run_id for other in others)
+    return not is_other and primary.about.get("role") != "slave"
+
+
+def _misdirected(primary: RedisPrimary, low: int, high: int) -> Refused:
+    return Refused(
+        f"{primary.address} is the address of the primary of slots {low}-{high}, but another "
+        "Redis node answers there",
+        "let each primary announce an address of its own (cluster-announce-ip, "
+        "cluster-announce-port, cluster-preferred-endpoint-type)",
+    )
+
+
 def _slot_owners(ranges: list[Any]) -> list[Any]:
     """Each range of CLUSTER SLOTS with the id of its primary."""
     return sorted((low, high, node[2:3]) for low, high, node, *_ in ranges)
@@ -120,15 +141,20 @@ class RedisServer:
             self._find_primaries(options)
 
     def _find_primaries(self, options: dict[str, Any]) -> None:
-        found: dict[tuple[bytes, int], RedisPrimary] = {}
+        found: dict[tuple[Any, ...], RedisPrimary] = {}
         self._owners = {}
-        for low, high, node, *_ in self._ranges:
-            address = node[0], node[1]
-            if address not in found:
-                found[address] = _connect_member(node, options)
-            self._owners |= dict.fromkeys(range(low, high + 1), found[address])
-        if len(self._owners) < SLOTS:
-            raise KvError(f"the Redis Cluster serves only {len(self._owners)} of {SLOTS} slots")
+        with ExitStack() as undo:
+            for low, high, node, *_ in self._ranges:
+                name = tuple(node[2:3] or node[:2])  # its id; before Redis 4, its address
+                if name not in found:
+                    primary = undo.enter_context(closing(_connect_member(node, options)))
+                    if not _is_member(primary, node, found.values()):
+                        raise _misdirected(primary, low, high)
+                    found[name] = primary
+                self._owners |= dict.fromkeys(range(low, high + 1), found[name])
+            if len(self._owners) < SLOTS:
+                raise KvError(f"the Redis Cluster serves only {len(self._owners)} of {SLOTS} slots")
+            undo.pop_all()
         self.primaries = list(found.values())
 
     def require_unchanged(self) -> None:

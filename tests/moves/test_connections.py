@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 import redis
 
-from kvctl.client.errors import Invalid, NoEndpoint
+from kvctl.client.errors import Invalid, NoEndpoint, Refused
 from kvctl.client.items import Sibling
 from kvctl.migrate import primary
 from kvctl.migrate.redisreads import SMALL_ELEMENTS, SteppedRead
@@ -106,6 +106,33 @@ def test_a_large_key_whose_slot_moves_while_it_is_read_is_left_out(start, monkey
         (found,) = RedisSide(server, 0).read([b"queue"])
     assert isinstance(found, Unreadable) and found.key == b"queue"
     assert f"slot {hash_slot(b'queue')} has moved" in found.reason
+
+
+def test_a_primary_that_announces_the_address_of_another_is_refused(start) -> None:
+    buses = free_ports(2)
+    (url, first), (_, second) = (
+        start("--cluster-enabled", "yes", "--cluster-port", bus) for bus in buses
+    )
+    port = int(url.rpartition(":")[2])
+    first.execute_command("CLUSTER", "ADDSLOTSRANGE", 0, 8191)
+    second.execute_command("CLUSTER", "ADDSLOTSRANGE", 8192, 16383)
+    second.execute_command("CLUSTER", "MEET", "127.0.0.1", port, buses[0])
+    assert eventually(lambda: b"state:ok" in first.execute_command("CLUSTER", "INFO"))
+    first.execute_command("ACL", "SETUSER", "few", "on", ">secret", "+@all", "-cluster|myid")
+    second.execute_command("ACL", "SETUSER", "few", "on", ">secret", "+@all", "-cluster|myid")
+    urls = url, url.replace("//", "//few:secret@")
+    for each in urls:
+        with closing(RedisServer(each)) as server:
+            assert len(server.primaries) == 2
+
+    second.config_set("cluster-announce-port", port)
+
+    assert eventually(
+        lambda: {row[2][1] for row in first.execute_command("CLUSTER", "SLOTS")} == {port}
+    )
+    for each in urls:
+        with pytest.raises(Refused, match="primary of slots 8192-16383, but another"):
+            RedisServer(each)
 
 
 def test_a_certificate_may_name_the_host_of_a_cluster_that_announces_addresses(start, tmp_path):
