@@ -81,7 +81,8 @@ def members_of(item: Item) -> list[Any]:
     """The same for all elements of a small collection. Raises `Conflict` or `Invalid`."""
     members = item.siblings[0].members if item.value else None
     if members is None:
-        raise Invalid("the key holds a string, which has no elements", "use get").about(item.key)
+        failure = causes.WRONG_TYPE(problem="the key holds a string, which has no elements")
+        raise Invalid.of(failure.with_hint("use get")).about(item.key)
     return list(members.items() if isinstance(members, dict) else members)
 
 

@@ -157,7 +157,14 @@ def error_of(failed: Failed) -> KvError:
 def error_of_command(problem: dict[str, Any]) -> Invalid:
     """The exception for the error of one command, as it stands in the reply of a transaction."""
     sentence = problem["text"].removeprefix("ERR ")
-    return Invalid(sentence, cause=problem.get("cause") or cause_of(sentence) or None)
+    is_wrong_type = sentence.startswith("WRONGTYPE ")  # a code of the Redis protocol
+    general = causes.WRONG_TYPE if is_wrong_type else causes.COMMAND_FAILED
+    return Invalid(sentence, cause=problem.get("cause") or cause_of(sentence) or str(general))
+
+
+def no_single_value(sentence: str) -> Invalid:
+    """The exception for a collection that is used as one value."""
+    return Invalid(sentence, "Client.elements reads it", cause=str(causes.NO_SINGLE_VALUE))
 
 
 class LaunchFailed(KvError):

@@ -12,7 +12,7 @@ from functools import cached_property
 
 from msgspec import Struct
 
-from kvctl.client.errors import Conflict, Invalid, KvError
+from kvctl.client.errors import Conflict, KvError, no_single_value
 from kvnode.protocol import causes
 from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.redis.kinds import DESCRIBED, kind_name, unpack_collection
@@ -157,7 +157,7 @@ class Item:
             raise Conflict.of(causes.HAS_SIBLINGS(count=len(siblings))).about(self.key)
         if siblings[0].meta & DESCRIBED and not self._listed:
             text = f"this only describes a {siblings[0].value.decode()}"
-            raise Invalid(text, "Client.elements reads it").about(self.key)
+            raise no_single_value(text).about(self.key)
         return siblings[0].value
 
     @property

@@ -98,10 +98,6 @@ def _elements(key: bytes, raw: bytes) -> set[bytes]:
                 for e in found
             }
     except (ValueError, RecursionError) as error:
-        raise Invalid(
-            f"a sibling of {key!r} is not JSON: {error}; union_by(b',') joins words",
-            "pass a merge function of your own",
-        ) from error
-    raise Invalid(
-        f"a sibling of {key!r} is JSON, but not an array", "pass a merge function of your own"
-    )
+        problem = f"is not JSON: {error}; union_by(b',') joins words"
+        raise Invalid.of(causes.UNMERGEABLE_SIBLING(key=key, problem=problem)) from error
+    raise Invalid.of(causes.UNMERGEABLE_SIBLING(key=key, problem="is JSON, but not an array"))

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, TypeAlias, TypedDict
 import msgspec
 
 from kvctl.client.call import GRACE_S
-from kvctl.client.errors import Invalid, KvError, error_of_command
+from kvctl.client.errors import Invalid, KvError, error_of_command, no_single_value
 from kvctl.client.items import Item, NotFound, Sibling, Written
 from kvctl.client.session import Call, Session
 from kvnode import config
@@ -85,8 +85,8 @@ def database_of(db: int, session: Session | None = None) -> int:
     if type(db) is not int or not 0 <= db < config.DATABASES:
         raise Invalid(f"a database is a number from 0 to {config.DATABASES - 1}, not {db!r}")
     if session is not None and session.welcome is not None and db >= session.welcome.databases:
-        text = f"{session.welcome.node} runs version {session.welcome.version}"
-        raise Invalid(f"{text}, which has only database 0", "upgrade the nodes")
+        node, version = session.welcome.node, session.welcome.version
+        raise Invalid.of(causes.DATABASES_NEED_UPGRADE(node=node, version=version))
     return db
 
 
@@ -427,8 +427,8 @@ class Adding:
         try:
             self.total = int(old or 0) + self._by
         except ValueError:
-            text = f"the value {old!r:.60} is not a whole number"
-            raise Invalid(text).about(key_bytes(self._key)) from None
+            failure = causes.NOT_A_NUMBER(value=f"{old!r:.60}")
+            raise Invalid.of(failure).about(key_bytes(self._key)) from None
         return b"%d" % self.total
 
 
@@ -460,7 +460,7 @@ class Transacting:
         for key, kept in found:
             if isinstance(kept, dict):
                 text = "a stream cannot be read as one value"
-                raise Invalid(text, "Client.elements reads it").about(self._keys[key])
+                raise no_single_value(text).about(self._keys[key])
         self._kept = {key: kept or [None, 0, 0, 0] for key, kept in found}
         return {key: kept[0] for key, kept in self._kept.items()}
 

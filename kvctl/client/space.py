@@ -9,6 +9,7 @@ from typing import NamedTuple
 from kvctl.client.errors import Refused
 from kvctl.output import size
 from kvnode.config import ENTRY_OVERHEAD_BYTES, TOMBSTONE_BYTES, TOMBSTONE_KEY_COPIES
+from kvnode.protocol import causes
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ChangeKind, ClusterReport, Plan
 from kvnode.protocol.types import NodeId
@@ -110,7 +111,5 @@ def require_space(plan: Plan, cluster: ClusterReport, override: str) -> None:
     if plan.epoch < cluster.ring.epoch:
         return  # It is outdated or committed already, and the nodes know which.
     if problems := space_problems(plan, cluster):
-        raise Refused(
-            f"plan {plan.id} could not finish: {'; '.join(problems)}",
-            f"free disk space or join more nodes; if the estimate is too high, add {override}",
-        )
+        text = "; ".join(problems)
+        raise Refused.of(causes.PLAN_LACKS_SPACE(plan=plan.id, problems=text, override=override))

@@ -14,6 +14,7 @@ _CHECK = "kvctl check"
 _NODES = "kvctl node ls"
 _PLAN = "kvctl cluster plan"
 _AGAIN = "try again"
+_KEEP_STRONG = "kvctl convert KEY --keep strong"
 _READ_FIRST = "kvctl get KEY, before you write it again"
 _ROLES = (
     "kvctl auth ls, on the machine that has the credentials directory, shows the roles and scopes"
@@ -899,6 +900,60 @@ NO_MERGE = Cause(
     "the key has {count} siblings, and no merge is given: merge=union joins JSON arrays, "
     "union_by(b',') joins words, and last_write keeps only the newest value; all are in "
     "kvctl, and a function of yours works, too",
+)
+MODES_DIFFER = Cause(
+    "modes_differ",
+    Error.CONFLICT,
+    "the key {strong} in mode strong, and {eventual} in mode eventual: keep strong, or {other}",
+    _KEEP_STRONG,
+)
+NO_STRONG_VALUE = Cause(
+    "no_strong_value",
+    Error.CONFLICT,
+    "the key has no value of mode strong",
+    "kvctl convert KEY --keep eventual",
+)
+CONVERSION_INTERRUPTED = Cause(
+    "conversion_interrupted",
+    Error.CONFLICT,
+    "an interrupted conversion may have kept {value} already, and the key was written since: "
+    "keep strong, and put that value if you still want it",
+    _KEEP_STRONG,
+)
+CONVERSION_HELD_UP = Cause(
+    "conversion_held_up",
+    Error.UNAVAILABLE,
+    "the conversion was held up for over a minute, and has copied nothing: run it again",
+    "kvctl convert KEY",
+)
+WRONG_TYPE = Cause("wrong_type", Error.INVALID, "{problem}")
+NOT_A_NUMBER = Cause("not_a_number", Error.INVALID, "the value {value} is not a whole number")
+UNDECODABLE_VALUE = Cause(
+    "undecodable_value", Error.INVALID, "the value is not of type {type}: {problem}"
+)
+UNMERGEABLE_SIBLING = Cause(
+    "unmergeable_sibling",
+    Error.INVALID,
+    "a sibling of {key!r} {problem}",
+    "pass a merge function of your own",
+)
+PLAN_LACKS_SPACE = Cause(
+    "plan_lacks_space",
+    Error.REFUSED,
+    "plan {plan} could not finish: {problems}",
+    "free disk space or join more nodes; if the estimate is too high, add {override}",
+)
+RACKS_NEED_UPGRADE = Cause(
+    "racks_need_upgrade",
+    Error.REFUSED,
+    "nodes before 0.4.0 cannot change a rack",
+    "upgrade all nodes",
+)
+DATABASES_NEED_UPGRADE = Cause(
+    "databases_need_upgrade",
+    Error.INVALID,
+    "{node} runs version {version}, which has only database 0",
+    "upgrade the nodes",
 )
 COLLECTION_CHANGED = Cause(
     "collection_changed", Error.CONFLICT, "the collection changed while it was read", _AGAIN

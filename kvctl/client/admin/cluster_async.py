@@ -141,7 +141,7 @@ class AsyncAdmin:
         """
         planned = await self.ask(m.Planned, lambda rid, _: m.AskPlan(rid, racks))
         if planned.plan.ring.with_racks(racks) != planned.plan.ring:
-            raise Refused("nodes before 0.4.0 cannot change a rack", "upgrade all nodes")
+            raise Refused.of(causes.RACKS_NEED_UPGRADE())
         plan = planned.plan
         if plan.ring.keeps_groups and plan.ring.moves and not (plan.regroup or plan.problem):
             cluster = await self.status()

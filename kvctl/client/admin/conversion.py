@@ -36,6 +36,7 @@ from kvctl.client.errors import Conflict, Invalid, Unavailable
 from kvctl.client.items import Item, Sibling, Written
 from kvctl.client.session import Session
 from kvnode import config
+from kvnode.protocol import causes
 from kvnode.protocol.context import decode_context, encode_context, join
 from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.requests import WHOLE_OR_DESCRIBED, Get, Put
@@ -118,11 +119,12 @@ def _beside_collection(
     if not has_strays(versions, register):
         return ConvertedCollection(key, None, (), changed=False)
     if keep != "strong":
-        text = (
-            f"the key has a large {register.siblings[0].kind} in mode strong, and was written in "
-            "mode eventual: keep strong, or delete it in mode strong first"
+        failure = causes.MODES_DIFFER(
+            strong=f"has a large {register.siblings[0].kind}",
+            eventual="was written",
+            other="delete it in mode strong first",
         )
-        raise Conflict(text, "kvctl convert KEY --keep strong").about(key)
+        raise Conflict.of(failure).about(key)
     requests.written_of((yield partial(delete_versions, key=key, seen=join(versions.record))))
     dropped = tuple(sibling.value for sibling in versions.siblings)
     return ConvertedCollection(key, None, dropped, changed=True)
@@ -184,10 +186,7 @@ def _settle_delete(
         and copy[1].get(register.record[0].actor) == register.record[0].time
     )
     if not raced and keep is None:
-        text = f"the key has {_shown(value)} in mode strong, and was deleted in mode eventual"
-        error = Conflict(
-            f"{text}: keep strong, or keep eventual", "kvctl convert KEY --keep strong"
-        )
+        error = _modes_differ(f"has {_shown(value)}", "was deleted")
         raise error.about(key)
     requests.written_of((yield partial(write_register, register=register, value=None)))
     return Converted(key, None, () if raced else (value,), changed=not raced)
@@ -223,8 +222,7 @@ def write_register(
     """The request of step 3. mark: the causal history of the value's mark. Raises `Unavailable`."""
     key, seen = register.key, register.context
     if mark is not None and session.wall_ms() - time_to_wall(mark.get(MARKED, 0)) > MARK_VALID_MS:
-        text = "the conversion was held up for over a minute, and has copied nothing: run it again"
-        raise Unavailable(text, "kvctl convert KEY").about(key)
+        raise Unavailable.of(causes.CONVERSION_HELD_UP()).about(key)
     put = requests.put(session, timeout_ms, key, value, mode="strong", if_match=seen)
     return replace(put, force=True)
 
@@ -288,18 +286,13 @@ def choose(versions: Item, register: Item, keep: str | None) -> tuple[Sibling | 
     weak = [sibling.value for sibling in versions.siblings if not (copied and sibling is newest)]
     values = dict.fromkeys([*[register.value] * strong, *weak])
     if keep == "strong" and not strong:
-        error = Conflict("the key has no value of mode strong", "kvctl convert KEY --keep eventual")
-        raise error.about(key)
+        raise Conflict.of(causes.NO_STRONG_VALUE()).about(key)
     if keep is None and len(values) > 1:
         raise _undecided(versions, register if strong else None).about(key)
     stays = copied or (strong and keep != "eventual")
     if not stays and (written or _written_since_mark(versions, register, stray=True)):
         if register.value != newest.value:
-            text = (
-                f"an interrupted conversion may have kept {_shown(newest.value)} already, and the "
-                "key was written since: keep strong, and put that value if you still want it"
-            )
-            raise Conflict(text, "kvctl convert KEY --keep strong").about(key)
+            raise Conflict.of(causes.CONVERSION_INTERRUPTED(value=_shown(newest.value))).about(key)
         stays = True
     value = register.value if stays else newest.value
     dropped = tuple(other for other in values if other is not None and other != value)
@@ -312,10 +305,13 @@ def _undecided(versions: Item, register: Item | None) -> Conflict:
         text = (
             f"the key has {len(versions.siblings)} siblings: {weak}. Merge them, or keep the last"
         )
-        return Conflict(text, "kvctl convert KEY --keep eventual")
+        return Conflict(text, "kvctl convert KEY --keep eventual", cause=str(causes.HAS_SIBLINGS))
     strong = "is deleted" if register.value is None else f"has {_shown(register.value)}"
-    text = f"the key {strong} in mode strong, and has {weak} in mode eventual"
-    return Conflict(f"{text}: keep strong, or keep eventual", "kvctl convert KEY --keep strong")
+    return _modes_differ(strong, f"has {weak}")
+
+
+def _modes_differ(strong: str, eventual: str) -> Conflict:
+    return Conflict.of(causes.MODES_DIFFER(strong=strong, eventual=eventual, other="keep eventual"))
 
 
 def _shown(value: bytes) -> str:

@@ -13,6 +13,7 @@ import msgspec
 
 from kvctl.client.errors import Invalid
 from kvctl.client.items import Item
+from kvnode.protocol import causes
 
 T = TypeVar("T")
 
@@ -46,7 +47,7 @@ class Codec(Generic[T]):
             found: Any = raw.decode() if self._kind is str else self._decoder.decode(raw)
         except (msgspec.MsgspecError, ValueError, RecursionError) as error:
             name = getattr(self._kind, "__name__", str(self._kind))
-            raise Invalid(f"the value is not of type {name}: {error}") from None
+            raise Invalid.of(causes.UNDECODABLE_VALUE(type=name, problem=error)) from None
         value: T = found
         return value
 
