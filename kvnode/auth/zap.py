@@ -20,10 +20,11 @@ from kvnode import config
 from kvnode.auth.identities import Identities, key_text
 
 ZAP_ENDPOINT = "inproc://zeromq.zap.01"
-MONITOR_ENDPOINT = "inproc://failed-handshakes"
+FAILED_HANDSHAKES = zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL | zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL
+"""The events for `ZapHandler.on_failed_handshake`."""
 MONITOR_EVENT = struct.Struct("=hi")
 """Event and value (zmq_socket_monitor(3))."""
-FAILURES = {
+FAILURES: dict[int, str] = {
     zmq.PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH: "a connection came without a key",
     zmq.PROTOCOL_ERROR_ZMTP_CRYPTOGRAPHIC: "a connection came with a key for another cluster",
 }
@@ -44,37 +45,26 @@ class ZapHandler:
         router.setsockopt(zmq.CURVE_SERVER, 1)
         router.setsockopt(zmq.CURVE_SECRETKEY, secret)
         router.setsockopt(zmq.ZAP_DOMAIN, b"kvnode")
-        failed = zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL | zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL
-        router.monitor(MONITOR_ENDPOINT, failed)
-        # Not by `context.socket`: `destroy` would close those from another thread than their own.
+        # Not by `context.socket`: `destroy` would close it from another thread than its own.
         requests: zmq.Socket[bytes] = zmq.Socket(router.context, zmq.REP)
-        monitor: zmq.Socket[bytes] = zmq.Socket(router.context, zmq.PAIR)
-        monitor.setsockopt(zmq.RCVHWM, 0)  # else ZeroMQ's own thread might wait for room
+        requests.setsockopt(zmq.LINGER, 0)
         requests.bind(ZAP_ENDPOINT)
-        monitor.connect(MONITOR_ENDPOINT)
-        threading.Thread(target=self._run, args=(requests, monitor), daemon=True).start()
+        threading.Thread(target=self._run, args=(requests,), daemon=True).start()
+
+    def on_failed_handshake(self, event: int, value: int) -> None:
+        """Note an event of the socket's monitor. Any thread may call this."""
+        left = event == zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL
+        self._refusals.append((UNFINISHED if left else "handshake", FAILURES.get(value, MALFORMED)))
 
     def take_refusals(self) -> Iterator[tuple[str, str]]:
         """Cause and text of the handshakes that failed since the last call."""
         while self._refusals:
             yield self._refusals.popleft()
 
-    def _run(self, requests: zmq.Socket[bytes], monitor: zmq.Socket[bytes]) -> None:
-        poller = zmq.Poller()
-        for socket in (requests, monitor):
-            socket.setsockopt(zmq.LINGER, 0)
-            poller.register(socket, zmq.POLLIN)
-        with requests, monitor, suppress(zmq.ContextTerminated):
+    def _run(self, requests: zmq.Socket[bytes]) -> None:
+        with requests, suppress(zmq.ContextTerminated):
             while True:
-                for socket, _ in poller.poll():
-                    parts = socket.recv_multipart()
-                    if socket is requests:
-                        requests.send_multipart(self._answer(parts))
-                    else:
-                        event, value = MONITOR_EVENT.unpack(parts[0])
-                        left = event == zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL
-                        why = FAILURES.get(value, MALFORMED)
-                        self._refusals.append((UNFINISHED if left else "handshake", why))
+                requests.send_multipart(self._answer(requests.recv_multipart()))
 
     def _answer(self, request: list[bytes]) -> list[bytes]:
         version, number, _domain, host, _routing_id, mechanism, *credentials = request

@@ -48,6 +48,9 @@ RESERVED_FILES_SHARE, RESERVED_FILES_MIN = 0.25, 48
 CONNECTIONS_WARNING_SHARE = 0.8
 """From this share of either limit on, new connections are logged as a warning, once in `WARNING_S`."""
 
+SPARE_FILES = 4
+"""The free descriptors for which a flush or a rebuild waits before it opens files."""
+
 ACCEPT_PAUSE_MS = 100
 """How long a port accepts nothing after the process had no descriptor at all."""
 

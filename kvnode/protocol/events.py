@@ -414,6 +414,13 @@ FILES_RUNNING_OUT = _declare(
     "DynamoDB clients are refused. Look for leaked connections (kvctl activity), or raise "
     "`ulimit -n`",
 )
+FILES_EXHAUSTED = _declare(
+    "files_exhausted",
+    "connections",
+    WARNING,
+    "the limit of {limit:d} open files is reached: new connections wait, also those of members and "
+    "kvctl. Close leaked clients, or raise `ulimit -n`",
+)
 CLIENTS_NEAR_LIMIT = _declare(
     "clients_near_limit",
     "connections",

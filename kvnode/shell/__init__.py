@@ -7,7 +7,7 @@ strangers.py   other nodes that answer at the addresses of members
 lua/           the child process that runs scripts
 doors.py       sockets for clients of Redis, memcached and DynamoDB; `fronts/ports` decides about them
 closing.py     how such a connection ends without losing replies
-descriptors.py the open files that clients leave to everything else
+descriptors.py the open files that clients leave to everything else. `gate.py` holds the native port to that
 security.py    the keys of a node that has some: its files, their reload, who is let in
 store.py       what a storage engine promises
 engines.py     the engines by name: `sqlite/`, `rocks/`, and `memory.py` for tests and caches

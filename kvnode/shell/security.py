@@ -115,7 +115,7 @@ class Security:
         self._budget = HandshakeBudget()
         self._problems: list[str] = []
         """What the last reload could not take."""
-        self._zap: ZapHandler | None = None
+        self.zap: ZapHandler | None = None
         self._arrivals: deque[tuple[Millis, int, Login]] = deque()
         """Connections to the doors, oldest first: when each must have an identity, and its number."""
         self._reload_due = False
@@ -190,7 +190,7 @@ class Security:
         """Admit only listed keys to a socket that is not bound yet. Refusals go into `counters`."""
         assert self.key.cluster_secret is not None
         self.guard.counters = counters
-        self._zap = ZapHandler(router, self.key.cluster_secret, lambda: self.guard.identities)
+        self.zap = ZapHandler(router, self.key.cluster_secret, lambda: self.guard.identities)
         return self.guard
 
     def admit(self, protocol: str, connection: socket.socket, speaker: Connection) -> socket.socket:
@@ -224,7 +224,7 @@ class Security:
             _, number, login = self._arrivals.popleft()
             if not login.ever:
                 doors.dismiss(number)
-        for cause, text in self._zap.take_refusals() if self._zap is not None else ():
+        for cause, text in self.zap.take_refusals() if self.zap is not None else ():
             if cause == UNFINISHED:
                 self.guard.counters["handshakes_unfinished"] += 1
             else:

@@ -59,6 +59,7 @@ from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import Address, NodeId
 from kvnode.shell.descriptors import DescriptorLimit
 from kvnode.shell.doors import Doors
+from kvnode.shell.gate import Gate
 from kvnode.shell.security import Security
 from kvnode.shell.sharing import Received, Sharing
 from kvnode.shell.strangers import Strangers
@@ -137,7 +138,8 @@ class Transport:
         self._guard = security.protect(self._router, self.counters) if security else None
         try:
             self._router.setsockopt(zmq.IPV6, bound.startswith("["))
-            self._router.bind(f"tcp://{bound}")
+            zap = security.zap if security else None
+            self._gate = Gate(self._router, f"tcp://{bound}", self._limit, zap)
         except zmq.ZMQError:
             self.close()
             raise
@@ -189,6 +191,8 @@ class Transport:
             self._decoder.forget_clients()
         strangers = self.strangers
         strangers.expire(now)
+        if self._gate.closed:
+            strangers.warn(CONNECTION_PROBLEM(reason=self._limit.exhausted().text), now)
         key = self.security.key if self.security else None
         for peer, dialers in self._dialers.items():
             if key is not None and dialers[0].key is not key and now >= self._rekey_at:

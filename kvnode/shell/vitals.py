@@ -9,6 +9,7 @@ import os
 import time
 from collections import Counter, deque
 from collections.abc import Callable
+from contextlib import suppress
 
 import psutil
 
@@ -59,7 +60,14 @@ class ProcessVitals:
         self._strangers = strangers
         self._settings = settings
         self._process = psutil.Process()
+        self._rss_bytes = 0
         self._speed = SpeedProbe()
+
+    def _resident_bytes(self) -> int:
+        """The last known figure, if no file can be opened to read it."""
+        with suppress(OSError):
+            self._rss_bytes = self._process.memory_info().rss
+        return self._rss_bytes
 
     def __call__(self) -> NodeReport:
         """A report with process, disk and engine filled in."""
@@ -84,7 +92,7 @@ class ProcessVitals:
             p50_ms=None,
             p99_ms=None,
             avoided=(),
-            rss_bytes=self._process.memory_info().rss,
+            rss_bytes=self._resident_bytes(),
             disk_free_bytes=stats.disk_free_bytes,
             version=__version__,
             doors=doors.views() if doors is not None else (),

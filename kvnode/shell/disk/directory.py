@@ -110,6 +110,7 @@ class Directory:
         self.table = path / TABLES[self.engine]
         self._log_files = WatchedFiles()
         self._table_files = WatchedFiles()
+        self._disk_bytes = 0
         self.node = node
         self.disk_id = 0
         self.boot = 0
@@ -346,14 +347,18 @@ class Directory:
         return self._table_files.loss([table, f"{table}-wal"] if table_open else [table])
 
     def disk_bytes(self) -> int:
-        """The size of all its files but the reserve."""
+        """The size of all its files but the reserve; the last known one if they cannot be listed."""
+        try:
+            files = [file.path for file in os.scandir(self.path) if file.name != RESERVE]
+            if self.table.is_dir():
+                files += [file.path for file in os.scandir(self.table)]
+        except OSError:  # `loss` tells whether that matters
+            return self._disk_bytes
         total = 0
-        files = list(os.scandir(self.path))
-        with contextlib.suppress(OSError):  # only the table of RocksDB is a directory
-            files += os.scandir(self.table)
         for file in files:
-            with contextlib.suppress(FileNotFoundError):
-                total += file.stat().st_size if file.name != RESERVE else 0
+            with contextlib.suppress(OSError):
+                total += os.stat(file).st_size
+        self._disk_bytes = total
         return total
 
     def release(self) -> None:

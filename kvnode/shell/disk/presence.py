@@ -11,6 +11,8 @@ from __future__ import annotations
 
 import os
 
+from kvnode.shell.descriptors import is_shortage
+
 REMEDY = (
     "Writes that it acknowledged may be missing there. If it was moved, put it back and start the node. "
     "Otherwise start it on an empty directory, which its peers refill, or restore a backup"
@@ -39,7 +41,9 @@ class WatchedFiles:
 
 
 def describe_loss(path: str, error: OSError) -> str:
-    """Why a path cannot be used any more."""
+    """Why a path cannot be used any more; empty if the error is not about the path."""
+    if is_shortage(error):
+        return ""
     if isinstance(error, FileNotFoundError):
         return f"{path} was deleted or moved"
     return f"{path} cannot be reached ({error.strerror})"

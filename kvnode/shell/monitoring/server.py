@@ -20,6 +20,7 @@ from socketserver import ThreadingTCPServer
 from typing import Any
 
 from kvnode import config
+from kvnode.shell.descriptors import is_shortage
 from kvnode.shell.monitoring.metrics import CONTENT_TYPE, exposition
 from kvnode.shell.monitoring.monitor import Monitor
 
@@ -60,6 +61,15 @@ class MetricsServer(ThreadingTCPServer):
                 body = None if serving and sample is None else exposition(sample)
                 self._scraped = time.monotonic(), body
             return self._scraped[1]
+
+    def get_request(self) -> tuple[Any, Any]:
+        """Accept a connection. Without a descriptor it waits, and would wake this thread without end."""
+        try:
+            return super().get_request()
+        except OSError as error:
+            if is_shortage(error):
+                time.sleep(config.ACCEPT_PAUSE_MS / 1000)
+            raise
 
     def process_request(self, request: Any, client_address: Any) -> None:
         """Start the thread of a new connection. If there are too many, the oldest is closed."""

@@ -26,6 +26,7 @@ from kvnode.core.values.damage import (
     TableHealth,
     encode_leaves,
 )
+from kvnode.shell.descriptors import wait_for_files
 from kvnode.shell.disk import directory as files
 from kvnode.shell.disk.format import FORMAT, encode_fact
 from kvnode.shell.disk.worker import is_full
@@ -72,6 +73,7 @@ class Rebuild(Thread):
         while not self._stopping.is_set():
             try:
                 if self._stop_writer():
+                    wait_for_files()
                     self.build()
                     self.failure = ""
                     return

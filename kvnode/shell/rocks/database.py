@@ -11,6 +11,8 @@ declines when RocksDB would stall, and `sync` does all the waiting. Its errors a
 
 from __future__ import annotations
 
+import errno
+import os
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -21,6 +23,7 @@ import rocksdict
 from kvnode import config
 from kvnode.core.values.order import KeySpan, upper_bound
 from kvnode.core.values.rowpages import RowPage
+from kvnode.shell.descriptors import is_shortage
 from kvnode.shell.disk.directory import make_durably
 from kvnode.shell.disk.format import Damaged
 from kvnode.shell.store import WAY_OUT, StoreFailed
@@ -145,8 +148,16 @@ class Database:
         return self._db.property_int_value("rocksdb.live-sst-files-size") or 0
 
     def live_files(self) -> list[str]:
-        """The paths of its manifest and of the files that hold its rows. Raises `OSError`."""
-        manifest = (self.path / "CURRENT").read_text(errors="replace").strip()
+        """The paths of its manifest and of the files that hold its rows. Raises `OSError`.
+
+        The manifest is left out while no file can be opened.
+        """
+        try:
+            manifest = (self.path / "CURRENT").read_text(errors="replace").strip()
+        except OSError as error:
+            if not is_shortage(error):
+                raise
+            manifest = ""
         names = [manifest] if re.fullmatch(r"MANIFEST-\d+", manifest) else []
         names += [file["name"].lstrip("/") for file in self._db.live_files()]
         return [f"{self.path}/{name}" for name in names]
@@ -169,6 +180,10 @@ class Database:
     def _failed(self, error: Exception) -> StoreFailed:
         if str(error).startswith("Corruption"):
             return StoreFailed(f"{self.path} is damaged ({error}). {WAY_OUT}")
+        if os.strerror(errno.EMFILE) in str(error):
+            return StoreFailed(
+                f"{self.path} cannot be written ({error}): raise `ulimit -n`, then restart the node"
+            )
         return StoreFailed(
             f"{self.path} cannot be written ({error}): check the disk's free space and health, "
             "then restart the node"

@@ -15,6 +15,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from kvnode import config
+from kvnode.shell.descriptors import can_open_files
 from kvnode.shell.disk.directory import LOG, Directory, refusing_damage
 from kvnode.shell.disk.presence import describe_loss
 from kvnode.shell.rocks.database import Database
@@ -60,7 +61,7 @@ class RocksDirectory(Directory):
                 return loss if set(files).issubset(self.database.live_files()) else ""
         except OSError as error:
             return describe_loss(error.filename or str(self.table), error)
-        self._checked = version if settled else None
+        self._checked = version if settled and can_open_files() else None
         return ""
 
     def release(self) -> None:

@@ -22,6 +22,7 @@ from kvnode.core.values.due import DueTime, record_due, register_due
 from kvnode.core.values.hashtree import leaf_of
 from kvnode.core.values.store import GONE
 from kvnode.core.values.versions import Held
+from kvnode.shell.descriptors import can_open_files, wait_for_files
 from kvnode.shell.disk.format import (
     Damaged,
     encode_fact,
@@ -63,13 +64,16 @@ class RocksFlusher(FlushThread):
         self._compacts_early = False
 
     def _wait_for_room(self, job: Flush) -> bool:
-        """Wait until a flush fits, because RocksDB does not get over a failed write. False on a stop."""
+        """Wait for space and descriptors, because RocksDB does not get over a failed write. False on a stop."""
         needed = job.memtable.bytes + config.RESERVE_PIECE_BYTES
         if self._space.fullness:
             self._space.postpone_refill()
         while (lacking := needed - self._space.free_bytes()) > 0:
             released = self._space.release(lacking, for_log=False)
             if self.stopping.wait(0 if released else config.FULL_RETRY_S):
+                return False
+        while not can_open_files():
+            if self.stopping.wait(config.FULL_RETRY_S):
                 return False
         return True
 
@@ -101,6 +105,7 @@ class RocksFlusher(FlushThread):
             while not self._database.write(batch):
                 Event().wait(config.ROCKS_STALL_S)
             rest()
+        wait_for_files()
         self._database.sync()
         return True
 
@@ -112,6 +117,7 @@ class RocksFlusher(FlushThread):
         self._apply(
             [*batch, (FACT + name.encode(), encode_fact(name, value) if value else None)], marks
         )
+        wait_for_files()
         self._database.sync()
 
     def _copy(self, job: Flush) -> bool:

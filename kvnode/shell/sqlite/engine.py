@@ -51,6 +51,7 @@ from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import WallMillis
 from kvnode.shell.bulk.export import Exporter
 from kvnode.shell.bulk.ingest import Ingest
+from kvnode.shell.descriptors import can_open_files
 from kvnode.shell.disk.directory import (
     ENDS_WITH,
     FACTS,
@@ -265,7 +266,7 @@ class SqliteEngine:
         elif not self._rebuild.is_alive() and self._log.idle and not self._closed:
             if self._rebuild.failure:
                 raise StoreFailed(self._rebuild.failure)
-            if not self._exporter.stop(config.STOP_S_MAX):
+            if not (can_open_files() and self._exporter.stop(config.STOP_S_MAX)):
                 return
             self._rebuild = None
             self._layers.close()

@@ -18,6 +18,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from kvnode import config
+from kvnode.shell.descriptors import wait_for_files
 from kvnode.shell.disk.directory import PAGE_BYTES, TABLE, open_to_read
 from kvnode.shell.disk.worker import CHECKPOINT, Worker, is_damage
 from kvnode.shell.sqlite.steps import Rest
@@ -94,6 +95,7 @@ class IncrementalWriteback:
 
         Any error but `DiskFull` ends the flusher, and leaves `_reader` open.
         """
+        wait_for_files()
         try:
             self._reader = open_to_read(self._path)
             self._reader.execute("PRAGMA schema_version").fetchall()
