@@ -156,7 +156,7 @@ def test_without_room_it_serves_and_waits(table, model, monkeypatch):
     monkeypatch.setattr(config, "REBUILD_RETRY_S", 0.01)
     with opening(table.parent, rot.NO_CACHE) as engine:
         with monkeypatch.context() as full:
-            full.setattr(DiskSpace, "free_bytes", lambda space: space.headroom // 2 + 1)
+            full.setattr(DiskSpace, "free_bytes", lambda space, *_: space.headroom // 2 + 1)
             engine.health.report("for this test")
             until(engine, lambda: engine.health.waits)
             assert "MB of free disk space" in engine.health.waits

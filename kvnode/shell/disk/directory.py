@@ -12,9 +12,11 @@ Never: repairs anything: it tells the engine of a damaged table.
 from __future__ import annotations
 
 import contextlib
+import errno
 import fcntl
 import os
 import secrets
+import shutil
 import sqlite3
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -27,7 +29,7 @@ from kvnode.protocol.ring import Ring
 from kvnode.shell.disk.format import FORMAT, UNSEALED, Damaged, decode_meta, encode_meta
 from kvnode.shell.disk.presence import WatchedFiles
 from kvnode.shell.disk.space import RESERVE, DiskSpace
-from kvnode.shell.disk.wal import wal_frames
+from kvnode.shell.disk.wal import real_file, wal_frames, wal_of
 from kvnode.shell.disk.worker import (
     FULL_FSYNC,
     LOCKED,
@@ -41,9 +43,9 @@ from kvnode.shell.store import WAY_OUT, FileDamaged, Identity, StoreFailed, Stor
 LOG, TABLE = "log.db", "table.db"
 TABLES = {"sqlite": TABLE, "rocksdb": "table.rocks"}
 """Engine -> the name of its table. By that name a directory tells which engine made it."""
-NEW_TABLE, REBUILT_TABLE = "table.db.new", "table.db.rebuilt"
-OLD_TABLE = "table.db.old"
-"""With a number after it: a table that a rebuild has replaced (`rebuild/oldtables.py`)."""
+NEW, REBUILT, OLD = ".new", ".rebuilt", ".old"
+"""The endings of a rebuild's files, beside the real table. `OLD` has a number after it: a table that a
+rebuild has replaced (`rebuild/oldtables.py`)."""
 RESTORED_MARK = "restored"
 """The file that `kvnode mark-restored` leaves for the next start."""
 FACTS = "facts"
@@ -108,6 +110,10 @@ class Directory:
         self._migrated = False
         """Whether the facts are beside the log. Then the table has today's format, too."""
         self.table = path / TABLES[self.engine]
+        self._real_table = real_file(self.table)
+        self.new_table = Path(f"{self._real_table}{NEW}")
+        self.rebuilt_table = Path(f"{self._real_table}{REBUILT}")
+        self._log_wal, self._table_wal = str(wal_of(path / LOG)), str(wal_of(self.table))
         self._log_files = WatchedFiles()
         self._table_files = WatchedFiles()
         self._disk_bytes = 0
@@ -163,6 +169,7 @@ class Directory:
         """Check both files, then find out whose they are."""
         with contextlib.closing(self._open(LOG)) as log, refusing_damage(self.path):
             self._migrated = read_meta(log, FACTS) is not None
+            self._restart_rebuild_beside_link()
             self.install_rebuilt()
             try:
                 with contextlib.closing(self._open(TABLE)) as table, refusing_damage(self.table):
@@ -180,29 +187,67 @@ class Directory:
         write_meta(table, dict.fromkeys(missing, 0) | {"format": FORMAT, "disk_id": self.disk_id})
         checkpoint_if_room(table, "TRUNCATE")
 
+    def _restart_rebuild_beside_link(self) -> None:
+        """A rebuild that was left beside a link, and not beside its target, begins again there."""
+        for ending in (NEW, REBUILT) if self._real_table != self.table else ():
+            left = Path(f"{self.table}{ending}")
+            if left.exists():
+                self.new_table.touch()
+                sync_path(self.new_table.parent)
+                left.unlink()
+
     def install_rebuilt(self) -> None:
         """Change to a rebuilt table, if there is one, and keep the old one, which nobody has open.
-        Raises `OSError`.
+        A link to the table stays as it is. Raises `OSError`.
         """
-        if not (self.path / REBUILT_TABLE).exists():
-            return
+        if not self.rebuilt_table.exists():
+            return None
         self._table_files = WatchedFiles()
-        if self.table.exists():
-            number = max(map(_number_of, old_tables(self.path)), default=0) + 1
-            old = self.path / f"{OLD_TABLE}{number}"
-            (self.path / f"{TABLE}-shm").unlink(missing_ok=True)
+        table = self._real_table
+        if table.exists():
+            number = max(map(_number_of, self.old_tables()), default=0) + 1
+            old = Path(f"{table}{OLD}{number}")
+            Path(f"{table}-shm").unlink(missing_ok=True)
             with contextlib.suppress(FileNotFoundError):
-                (self.path / f"{TABLE}-wal").replace(f"{old}-wal")
-            sync_path(self.path)  # the old WAL must never meet the new table
-            self.table.replace(old)
-            sync_path(self.path)
-        rename_durably(self.path / REBUILT_TABLE, self.table)
+                Path(self._table_wal).replace(f"{old}-wal")
+            sync_path(table.parent)  # the old WAL must never meet the new table
+            try:
+                table.replace(old)
+            except OSError as error:
+                if error.errno != errno.EBUSY:
+                    raise
+                return self._overwrite_mounted(old)
+            sync_path(table.parent)
+        return rename_durably(self.rebuilt_table, table)
+
+    def _overwrite_mounted(self, old: Path) -> None:
+        """A table that is a mount point cannot be renamed, so the contents move. The rebuilt file stays
+        until the end, and a start after a crash copies it again.
+        """
+        table, copy = self._real_table, Path(f"{old}-copy")
+        shutil.copyfile(table, copy)
+        rename_durably(copy, old)
+        shutil.copyfile(self.rebuilt_table, table)
+        sync_path(table)
+        self.rebuilt_table.unlink()
+        sync_path(table.parent)
+
+    def old_tables(self) -> list[Path]:
+        """The tables that rebuilds have replaced, the newest first."""
+        found = [
+            file
+            for table in {self.table, self._real_table}
+            if table.parent.is_dir()
+            for file in table.parent.iterdir()
+            if _number_of(file) and file.stem == table.name
+        ]
+        return sorted(found, key=_number_of, reverse=True)
 
     def _open(self, name: str) -> sqlite3.Connection:
         """Create a file with its tables, or check the existing one."""
         file = self.path / name
         with refusing_damage(file), contextlib.ExitStack() as undo:
-            frames = wal_frames(self.path / f"{name}-wal")
+            frames = wal_frames(wal_of(file))
             in_use = name == TABLE and self._migrated and file.exists() and file.stat().st_size
             if in_use:
                 check_header(file)
@@ -221,7 +266,7 @@ class Directory:
                 rotten = read is not None and frames.rotten(read)
                 if rotten and not (name == LOG and self._may_lack(connection)):
                     raise StoreFailed(
-                        f"{file}-wal is damaged before its end: some commits are lost. {WAY_OUT}"
+                        f"{wal_of(file)} is damaged before its end: some commits are lost. {WAY_OUT}"
                     )
             elif frames.commits or not frames.sound:
                 raise StoreFailed(f"{file} is empty, but its WAL is not. {WAY_OUT}")
@@ -339,23 +384,23 @@ class Directory:
         table_open: whether the table has its writer. SQLite may remove the WAL of one that has not.
         """
         log = f"{self.path}/{LOG}"
-        loss = self._log_files.loss([str(self.path), log, f"{log}-wal"])
+        loss = self._log_files.loss([str(self.path), log, self._log_wal])
         return loss or self._table_loss(table_open=table_open)
 
     def _table_loss(self, *, table_open: bool) -> str:
         table = str(self.table)
-        return self._table_files.loss([table, f"{table}-wal"] if table_open else [table])
+        return self._table_files.loss([table, self._table_wal] if table_open else [table])
 
     def disk_bytes(self) -> int:
         """The size of all its files but the reserve; the last known one if they cannot be listed."""
         try:
-            files = [file.path for file in os.scandir(self.path) if file.name != RESERVE]
+            files = [str(file) for file in self.path.iterdir() if file.name != RESERVE]
             if self.table.is_dir():
                 files += [file.path for file in os.scandir(self.table)]
         except OSError:  # `loss` tells whether that matters
             return self._disk_bytes
         total = 0
-        for file in files:
+        for file in {*files, self._log_wal, self._table_wal}:
             with contextlib.suppress(OSError):
                 total += os.stat(file).st_size
         self._disk_bytes = total
@@ -368,13 +413,8 @@ class Directory:
             self._lock = -1
 
 
-def old_tables(directory: Path) -> list[Path]:
-    """The tables that rebuilds have replaced, the newest first."""
-    return sorted(filter(_number_of, directory.glob(f"{OLD_TABLE}*")), key=_number_of, reverse=True)
-
-
 def _number_of(old_table: Path) -> int:
-    ending = old_table.name.removeprefix(OLD_TABLE)
+    ending = old_table.suffix.removeprefix(OLD)
     return int(ending) if ending.isdecimal() else 0
 
 

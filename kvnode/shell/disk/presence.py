@@ -24,6 +24,9 @@ class WatchedFiles:
 
     def __init__(self) -> None:
         self._inodes: dict[str, tuple[int, int]] = {}
+        self._named: set[str] = set()
+        """Those that had a link count. A bind mount still leads to a file that has lost its last name,
+        but some file systems count no links at all."""
 
     def loss(self, paths: list[str]) -> str:
         """What has happened to one of these paths; empty if nothing. All other paths are forgotten."""
@@ -36,7 +39,12 @@ class WatchedFiles:
             inode = inodes[path] = stat.st_dev, stat.st_ino
             if self._inodes.get(path, inode) != inode:
                 return f"{path} was replaced"
+            if stat.st_nlink:
+                self._named.add(path)
+            elif path in self._named:
+                return f"{path} was deleted or replaced at the source of its mount"
         self._inodes = inodes
+        self._named &= inodes.keys()
         return ""
 
 

@@ -52,9 +52,9 @@ class DiskSpace:
             config.LOG_CHECKPOINT_BYTES, self._reserve_max // 4 or config.LOG_CHECKPOINT_BYTES
         )
 
-    def free_bytes(self) -> int:
-        """Bytes that can still be written here, without the reserve."""
-        stat = os.statvfs(self._path)
+    def free_bytes(self, folder: Path | None = None) -> int:
+        """Bytes that can still be written here, or in this folder, without the reserve."""
+        stat = os.statvfs(folder or self._path)
         return stat.f_bavail * stat.f_frsize
 
     def look(self, to_come: int, live_bytes: int) -> None:

@@ -18,6 +18,7 @@ exactly at a commit.
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from struct import Struct, iter_unpack
 
@@ -43,6 +44,16 @@ class WalFrames(Value, frozen=True):
 
 
 EMPTY = WalFrames(True, ())
+
+
+def real_file(database: Path) -> Path:
+    """The file behind a database's path, which may be a symbolic link."""
+    return Path(os.path.realpath(database)) if database.is_symlink() else database
+
+
+def wal_of(database: Path) -> Path:
+    """The path of a database's WAL. SQLite keeps it beside the real file."""
+    return Path(f"{real_file(database)}-wal")
 
 
 def wal_frames(path: Path) -> WalFrames:

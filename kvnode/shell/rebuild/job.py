@@ -6,6 +6,8 @@ only the work. Never: writes to the damaged file, or takes the room that the log
     table.db.new       exists from when damage is known. A start that finds it begins again
     table.db.rebuilt   is complete. `Directory.install_rebuilt` renames it, also at a start
     table.db.oldN      is the damaged file after that (`oldtables.py`)
+
+If `table.db` is a symbolic link, these files are beside its target, and begin with that one's name.
 """
 
 from __future__ import annotations
@@ -59,7 +61,7 @@ class Rebuild(Thread):
         """`stop_writer` returns True once nothing writes to the table any more."""
         super().__init__(name="rebuild", daemon=True)
         self._directory = directory
-        self._new = directory.path / files.NEW_TABLE
+        self._new = directory.new_table
         self._health = health
         self._stop_writer = stop_writer
         self._stopping = Event()
@@ -114,7 +116,7 @@ class Rebuild(Thread):
                 self._need(int(source.used_bytes * config.REBUILD_ROOM_FACTOR))
                 self._health.waits = ""
                 self._fill(stack.enter_context(closing(new_table(self._new))), source)
-            files.rename_durably(self._new, self._directory.path / files.REBUILT_TABLE)
+            files.rename_durably(self._new, self._directory.rebuilt_table)
         except (sqlite3.Error, OSError) as error:
             if is_full(error):
                 raise DiskFull(f"the disk is too full to rebuild {table.name}") from error
@@ -133,7 +135,7 @@ class Rebuild(Thread):
     def _need(self, size: int) -> None:
         space = self._directory.space
         needed = size + space.headroom // 2
-        if space.free_bytes() < needed:
+        if space.free_bytes(self._new.parent) < needed:
             raise DiskFull(
                 f"the rebuild of the damaged {files.TABLE} needs {needed / 1e6:,.0f} MB of free disk "
                 "space: free some, or replace the disk"

@@ -15,7 +15,6 @@ from threading import Event, Thread
 from kvnode import config
 from kvnode.core.values.bulk import CheckedRows, EngineJob
 from kvnode.core.values.damage import TableHealth
-from kvnode.shell.disk.directory import old_tables
 from kvnode.shell.rebuild.salvage import NO_BOOT
 from kvnode.shell.sqlite.layers import UNUSABLE
 from kvnode.shell.sqlite.table import TableReader
@@ -26,8 +25,8 @@ log = logging.getLogger("kvnode")
 class OldTables:
     """Those of one data directory. Only the loop's thread calls it."""
 
-    def __init__(self, directory: Path) -> None:
-        self.files = old_tables(directory)
+    def __init__(self, files: list[Path]) -> None:
+        self.files = files
         """The newest first."""
         self._threads: list[Thread] = []
         self._stopping = Event()

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
-from kvnode.shell.disk.wal import committed_pages
+from kvnode.shell.disk.wal import committed_pages, wal_of
 
 MAGIC = b"SQLite format 3\0"
 INDEX_INTERIOR, INDEX_LEAF, TABLE_LEAF = 2, 10, 13
@@ -49,7 +49,7 @@ class PageFile:
         self.blank_pages = 0
         """How many pages in use `cells` has found unreadable, zeroed or cut off."""
         self._file = files.enter_context(path.open("rb")).fileno()
-        wal = path.with_name(f"{path.name}-wal")
+        wal = wal_of(path)
         self._in_wal, pages = committed_pages(wal, page_bytes)
         self._wal = files.enter_context(wal.open("rb")).fileno() if self._in_wal else -1
         self.count = pages or -(-path.stat().st_size // page_bytes)

@@ -56,11 +56,9 @@ from kvnode.shell.disk.directory import (
     ENDS_WITH,
     FACTS,
     LOG,
-    NEW_TABLE,
     RESTORED_MARK,
     UNESCAPED,
     Directory,
-    old_tables,
     refusing_damage,
 )
 from kvnode.shell.disk.format import SavedFacts
@@ -137,9 +135,9 @@ class SqliteEngine:
             self._log = CommitLog(path / LOG, SYNCHRONOUS[durability], self._wake, self._space)
             self.syncs = self._log.syncs
             undo.callback(self._log.close, config.STOP_S_MAX)
-            if (path / NEW_TABLE).exists() and self.can_rebuild:
+            if self._directory.new_table.exists() and self.can_rebuild:
                 self.health.report("its last rebuild did not finish")
-            self._old_tables = OldTables(path)
+            self._old_tables = OldTables(self._directory.old_tables())
             self._open_or_rebuild()
             undo.pop_all()
 
@@ -286,7 +284,7 @@ class SqliteEngine:
     def _attach_rebuilt(self) -> None:
         with refusing_damage(self._directory.table):
             self._directory.install_rebuilt()
-        self._old_tables.files = old_tables(self._directory.path)
+        self._old_tables.files = self._directory.old_tables()
         self._repaired_turn = None
         self.health.damage = ""
         self.health.percent = 0

@@ -20,6 +20,7 @@ from pathlib import Path
 from kvnode import config
 from kvnode.shell.descriptors import wait_for_files
 from kvnode.shell.disk.directory import PAGE_BYTES, TABLE, open_to_read
+from kvnode.shell.disk.wal import wal_of
 from kvnode.shell.disk.worker import CHECKPOINT, Worker, is_damage
 from kvnode.shell.sqlite.steps import Rest
 from kvnode.shell.store import DiskFull, FileDamaged
@@ -60,7 +61,7 @@ class IncrementalWriteback:
         self.supported = False
         """Whether the system can write ranges: Linux can, but not every sandbox."""
         with suppress(AttributeError, OSError):
-            for name in (path, f"{path}-wal"):
+            for name in (path, wal_of(path)):
                 self._descriptors.append(os.open(name, os.O_RDONLY))
             write_range(self._descriptors[0], 0, 1)
             self.supported = True
