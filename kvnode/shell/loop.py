@@ -28,7 +28,7 @@ from kvnode.fronts.ports.ports import MARK
 from kvnode.protocol import events
 from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.messages import Event, Message
-from kvnode.protocol.types import Address, Millis
+from kvnode.protocol.types import Address, Millis, WallMillis
 from kvnode.shell.clients import ConnectedClients
 from kvnode.shell.destructive import DestructiveCommands
 from kvnode.shell.doors import Doors
@@ -173,7 +173,7 @@ class Loop:
             self._durable = self._engine.durable()
         arrived: Iterable[tuple[Address, list[Message]]] = self._arrived(now) if listen else ()
         if visited and self._doors is not None:
-            arrived = chain(arrived, self._doors.receive(now, wall + self._local.median_ahead))
+            arrived = chain(arrived, self._at_ports(self._doors, wall))
         driver.turn(now, wall, self._durable, arrived)
         if gathers:
             self._engine.gather(False)
@@ -190,6 +190,10 @@ class Loop:
             self._sockets.send(self.recorder.tend())
         if self._local.events.number != self._told:
             self._tell_events()
+
+    def _at_ports(self, doors: Doors, wall: WallMillis) -> Iterator[tuple[Address, list[Message]]]:
+        """What their clients ask. The clock is read anew: the node may have stalled within this turn."""
+        yield from doors.receive(time.monotonic_ns() / 1e6, wall + self._local.median_ahead)
 
     def _run_scripts(self, *, readable: bool) -> None:
         """Give the Lua process the node's jobs, and the node the results, for its next turn."""

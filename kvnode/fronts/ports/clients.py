@@ -93,7 +93,7 @@ class PortClient:
     __slots__ = (
         "backlog", "barred", "closes", "desk", "ended", "events", "heard_at", "input_bytes", "moved_at",
         "name", "out", "overdue_bytes", "paused", "peer", "port", "progress_at", "queue", "since",
-        "socket", "throttled", "usage", "withheld",
+        "socket", "throttled", "unread_ms", "usage", "withheld",
     )  # fmt: skip
 
     def __init__(
@@ -131,6 +131,8 @@ class PortClient:
         """When it last sent anything."""
         self.progress_at = now
         """When its work began, or last went on (`overdue.py`)."""
+        self.unread_ms: Millis = 0
+        """How long the pieces of its unfinished command have waited to be read."""
         self.overdue_bytes = 0
         """So many further bytes may stand between overdue input and the client's close."""
         self.withheld = False

@@ -40,6 +40,16 @@ class OverdueInput:
         if now - client.progress_at >= config.FRONT_TIMEOUT_MS:
             self.on_overdue(client)
         client.progress_at = now
+        client.unread_ms = 0
+
+    def on_late_read(self, client: PortClient, waited_ms: Millis) -> None:
+        """A socket has waited for its turn to be read. The waits for the pieces of one command add up."""
+        if not client.desk.connection.unfinished_bytes:
+            client.unread_ms = 0
+        client.unread_ms += waited_ms
+        if client.unread_ms >= config.FRONT_TIMEOUT_MS:
+            client.unread_ms = 0
+            self.on_overdue(client)
 
     def on_overdue(self, client: PortClient) -> None:
         """Whatever a client has sent may have waited for too long."""

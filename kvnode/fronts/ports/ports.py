@@ -56,6 +56,7 @@ class Ports:
         self._sockets = sockets
         self._selected: list[tuple[ProtocolPort | PortClient, int]] = []
         """Sockets that are ready, and did not fit into the last turn."""
+        self._selected_at: Millis = 0
         self.ports: dict[str, ProtocolPort] = {}
         """By protocol."""
         self.clients: dict[ClientId, PortClient] = {}
@@ -123,7 +124,7 @@ class Ports:
         self.paged_keys = local.paged_keys.hinted
         self.largest_pair_bytes = lambda: local.caches.largest_pair_bytes
         self._inputs = InputMemory(local.memory, self._sockets, self._resume_soon)
-        self._read_ahead_room = local.memory.limit // 4
+        self._read_ahead_room = min(local.memory.limit // 4, config.PIPELINE_BYTES_MAX)
 
     def add_port(self, port: ProtocolPort) -> None:
         """Accept the connections of a port."""
@@ -272,9 +273,9 @@ class Ports:
         if since < 0:
             return  # its first turn
         asked, self._asked = self._asked, []
-        for name, messages in asked:
+        for name, messages in reversed(asked):
             if (client := self.clients.get(name)) is None:
-                self._asked.append((name, messages))
+                self._asked.insert(0, (name, messages))
             else:
                 client.desk.hold(messages)
                 self._resumed[client] = None
@@ -306,9 +307,11 @@ class Ports:
                 self._withheld[client] = now + config.BARRIER_MS_MAX
                 continue
             connection = client.desk.connection
-            is_quiet = now >= client.heard_at + config.BARRIER_QUIET_MS
-            is_quiet = is_quiet and not self._sockets.unread_bytes(client)
+            has_unread = bool(self._sockets.unread_bytes(client))
+            is_quiet = not has_unread and now >= client.heard_at + config.BARRIER_QUIET_MS
             may_read_ahead = client.overdue_bytes and self.kept_bytes < self._read_ahead_room
+            if may_read_ahead and has_unread:
+                continue
             if not is_quiet and now < until and (connection.barrier or may_read_ahead):
                 continue
             del self._withheld[client]
@@ -392,7 +395,10 @@ class Ports:
 
         All are read before any is parsed: code that runs between system calls finds the caches cold.
         """
+        if not self._selected:
+            self._selected_at = now
         ready, arrived = self._selected or self._sockets.ready(), []
+        waited_ms = now - self._selected_at
         self._selected = ready[config.TURN_FRAMES_MAX :]
         room = config.TURN_BYTES_MAX
         for client, events in ready[: config.TURN_FRAMES_MAX]:
@@ -407,6 +413,8 @@ class Ports:
                 if client.moved_at == now:  # it reads, so it has not given up
                     client.progress_at = now
             if events & client.events & IN:
+                if waited_ms:
+                    self._overdue.on_late_read(client, waited_ms)
                 try:
                     arrived.append((client, data := client.socket.recv(config.READ_BYTES)))
                     room -= len(data)
@@ -576,6 +584,9 @@ class Ports:
             self._watch(client)
         if client.desk.connection.listener is not None and not self._keeps_listener(client):
             return []  # the node is told that it has gone, and must not register it again
+        if client.overdue_bytes and client.withheld:
+            client.desk.hold(errand.messages)  # the next step of a begun command, such as a pop
+            return []
         return errand.messages
 
     def _keeps_listener(self, client: PortClient) -> bool:

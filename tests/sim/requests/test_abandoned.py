@@ -209,3 +209,30 @@ def test_the_dynamodb_port_refuses_it_too(world):
     world.run_until(lambda: listed)
     assert b"its client has left" in refused[0]
     assert json.loads(listed[0])["TableNames"] == []
+
+
+def test_a_pop_takes_nothing_for_a_client_whose_close_is_behind_unread_bytes():
+    world = World(1, nodes=3)
+    wire = connected(world)
+    wire.send([(b"BLPOP", b"jobs", b"0"), *[(b"SET", b"k", bytes(5_000))] * 1_000], lambda _: None)
+    wire.leave()
+    world.run(LONG_MS)
+    assert ask(world, "n2", "RPUSH jobs job") == [1]
+    assert value(world) is None
+    assert ask(world, "n2", "LLEN jobs") == [1]
+
+
+def test_the_waits_of_a_large_write_for_its_turns_to_be_read_add_up(world, monkeypatch):
+    """Each turn reads one socket, and the node never stalls for long."""
+    monkeypatch.setattr(config, "TURN_FRAMES_MAX", 1)
+    monkeypatch.setattr(config, "READ_BYTES", 1_000)
+    busy, wire = connected(world), connected(world)
+    busy.send([(b"ECHO", bytes(100_000))], lambda _: None, whole=True)
+    world.run(3)
+    wire.send([(b"MSET", *[b"k", bytes(5_000)] * 12)], lambda _: None, whole=True)
+    wire.leave()
+    world.run(3)
+    for _ in range(100):
+        stall(world, 200, lambda: None)
+        world.run(0.5)
+    assert value(world) == b"first"
