@@ -160,9 +160,13 @@ class Round(Struct, gc=False):
 
     def overdue(self, local: Local) -> Failure:
         """The deadline has passed: avoid the owners that let it pass, and return the error. An owner
-        that was asked only just now is not to blame.
+        that was asked only just now is not to blame. If the time went by behind a lock, that is the cause,
+        so a transaction is queued again.
         """
-        if not self.again_at and local.now - self.asked > (self.deadline - self.started) / 4:
+        just_asked = local.now - self.asked <= (self.deadline - self.started) / 4
+        if just_asked and self.met is not None and not self.maybe_applied:
+            return causes.KEY_LOCKED()
+        if not (self.again_at or just_asked):
             for node in self.poll.waiting:
                 if node != local.me and local.peers.timed_out(node, self.asked, local.now):
                     local.event(events.PEER_TIMED_OUT(node=node))

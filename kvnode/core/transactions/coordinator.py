@@ -194,6 +194,16 @@ class Transactions:
         crowded = is_busy and self._reads_in_queue(request, keys, functions)
         return not crowded or self._local.routes.common_peers(keys) is not None
 
+    def _is_locked_out(self, client: Address, result: Reply | Failed) -> bool:
+        """Whether other transactions have used up the time of a reading that may still wait in the queue."""
+        return (
+            type(result) is Failed
+            and result.cause == causes.KEY_LOCKED
+            and isinstance(client, bytes)
+            and client.startswith(DOOR_PREFIX)
+            and not self._local.peers.avoided
+        )
+
     def _read_under_locks(
         self, client: Address, ask: Transact, deadline: Millis, again: Callable[[], Coroutine[None]]
     ) -> None:
@@ -272,7 +282,9 @@ class Transactions:
                 self._reservations.wait(client, ask, batch.wanted_bytes)
             case (bytes(packed),):
                 self._send(client, ask, packed)
-            case Failed(cause=causes.KEYS_CHANGING):
+            case Failed() if result.cause == causes.KEYS_CHANGING or self._is_locked_out(
+                client, result
+            ):
                 again = partial(self._read_pages, client, ask, deadline)
                 self._read_under_locks(client, ask, deadline, again)
             case _:
@@ -356,7 +368,10 @@ class Transactions:
 
         if ask.pipelined and not ask.watched:
             return answer((yield from snapshots.in_order(ask)))
-        while (result := (yield from snapshots.at_one_moment(ask, ask.keys))) is CHANGING:
+        while True:
+            result = yield from snapshots.at_one_moment(ask, ask.keys)
+            if result is not CHANGING and not self._is_locked_out(client, result):
+                break
             if snapshots.unlockable is not None:
                 return answer(snapshots.unlockable)
             functions = {step.function for step in ask.steps}

@@ -8,6 +8,7 @@ import pytest
 
 from kvnode import config
 from kvnode.core.admission.overload import Overload
+from kvnode.core.registers.waiting import Waiters
 from kvnode.core.transactions.plan import content_in_record
 from kvnode.core.values.consensus import decode_register
 from kvnode.protocol import messages as m
@@ -120,6 +121,46 @@ def test_a_read_of_a_locked_key_waits_for_its_transaction() -> None:
     assert intents(world, "b")
 
     assert ask(world, "n2", "GET b") == [b"new"]
+
+
+@pytest.mark.parametrize("woken", [False, True])
+def test_a_reading_that_locks_keep_out_for_all_its_time_goes_on_in_the_queue(woken, monkeypatch):
+    """Also if it is woken in its last moment, too late for the owners to answer."""
+    world = die_after(committed=True)
+    world.restart("n1")
+    world.run_until(lambda: world.well and world.voting)
+    overdue = Waiters.overdue
+
+    def wake_too_late(waiters, local, _settle):
+        for late in overdue(waiters, local.now):
+            late.asked = local.now
+            late.answer(local, late.failed(local, late.overdue(local)))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Waiters, "impatient", lambda *_: {})
+        if woken:
+            patch.setattr(Waiters, "on_tick", wake_too_late)
+        replies = send(world.node("n2").door.connect(), "MGET a b c")
+        world.run(world.settings.deadline_ms + 200)
+        assert not replies
+    world.run_until(lambda: replies)
+
+    assert replies == [[b"new"] * 3]
+
+
+def test_a_transaction_that_locks_keep_out_for_all_its_time_is_queued_again(monkeypatch):
+    world = die_after(committed=True)
+    world.restart("n1")
+    world.run_until(lambda: world.well and world.voting)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Waiters, "impatient", lambda *_: {})
+        replies = send(world.node("n2").door.connect(), "RENAME a b")
+        world.run(world.settings.deadline_ms + 500)
+        assert not replies
+    world.run_until(lambda: replies)
+
+    assert replies == [b"OK"]
 
 
 def test_a_client_with_little_time_gets_past_a_dead_node() -> None:
