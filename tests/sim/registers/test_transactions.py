@@ -156,7 +156,7 @@ def test_a_transaction_that_locks_keep_out_for_all_its_time_is_queued_again(monk
     with monkeypatch.context() as patch:
         patch.setattr(Waiters, "impatient", lambda *_: {})
         replies = send(world.node("n2").door.connect(), "RENAME a b")
-        world.run(world.settings.deadline_ms + 500)
+        world.run(3 * world.settings.deadline_ms)
         assert not replies
     world.run_until(lambda: replies)
 

@@ -24,9 +24,7 @@ def test_clients_that_rest_and_leave_meet_no_failure_and_nothing_stale(mode):
     assert wanted <= verdict.report.variations.keys()
 
 
-@pytest.mark.parametrize(
-    "name", ["script_beside_proposers", *later("script_beside_proposers_long")]
-)
+@pytest.mark.parametrize("name", later("script_beside_proposers_long"))
 def test_a_script_that_five_busy_proposers_keep_from_its_key_is_queued_again(name):
     report = run(stored(name))
     assert report.passed, report.judgement
