@@ -2,9 +2,11 @@
 
 import asyncio
 import json
+import socket
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
 from threading import Event
 from urllib.parse import urlsplit
 
@@ -19,6 +21,8 @@ VALUE = b"x" * LARGE
 PAGES = [f"page:{number}" for number in range(10)]
 TAGGED = [f"{{user}}:{number}" for number in range(10)]
 ITEMS = [{"id": {"S": str(number)}} for number in range(10)]
+IDLE_WORKERS = 160
+"""Their results together exceed the pool `input`."""
 READ_ALL = "return redis.call('mget', unpack(KEYS))"
 
 
@@ -108,6 +112,20 @@ async def crowd(nodes, kinds):
     return Counter(zip(kinds, await asyncio.gather(*calls), strict=True))
 
 
+@contextmanager
+def idle_workers(node, count):
+    """Each stores a large result and asks for its next job in one pipeline, and then waits for that."""
+    address = urlsplit(node.redis_url)
+    with ExitStack() as stack:
+        for number in range(count):
+            link = socket.create_connection((address.hostname, address.port), 120)
+            stack.enter_context(link)
+            result = hiredis.pack_command(("SET", f"result:{number % 10}", VALUE))
+            link.sendall(result + hiredis.pack_command(("BLPOP", "jobs", 0)))
+            assert link.recv(200) == b"+OK\r\n"
+        yield
+
+
 def small_gets(client, over):
     waits = []
     while not over.wait(0.01):
@@ -125,7 +143,7 @@ def strangers_first(running):
     return [running.node(name) for name in sorted(running.nodes, key=owners.__contains__)]
 
 
-def run_crowd(kinds, nodes=3, asked=1, most=CAP):
+def run_crowd(kinds, nodes=3, asked=1, most=CAP, workers=0):
     with (
         capped(nodes, most) as running,
         connect(running) as client,
@@ -142,7 +160,8 @@ def run_crowd(kinds, nodes=3, asked=1, most=CAP):
         over = Event()
         small = threads.submit(small_gets, client, over)
         try:
-            outcomes = asyncio.run(crowd(targets, kinds))
+            with idle_workers(targets[0], workers):
+                outcomes = asyncio.run(crowd(targets, kinds))
         finally:
             over.set()
         print(*sorted(outcomes.items()), sep="\n")
@@ -158,7 +177,7 @@ def test_reads_that_would_not_fit_together_all_get_their_values():
 @pytest.mark.slow
 @pytest.mark.parametrize(("nodes", "asked"), [(3, 1), (3, 3), (5, 5)])
 def test_a_mixed_crowd_is_answered_or_refused_while_small_gets_go_on(nodes, asked):
-    outcomes = run_crowd([*REQUESTS, *TAGGED_REQUESTS] * 46, nodes, asked)
+    outcomes = run_crowd([*REQUESTS, *TAGGED_REQUESTS] * 46, nodes, asked, workers=IDLE_WORKERS)
     assert outcomes["mget", "answered"] and outcomes["multi", "answered"]
 
 
