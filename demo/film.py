@@ -119,7 +119,7 @@ def handoff(film: Film) -> None:
     )
     hints.pause_repair(client, paused=False)
     film.shot(f"{victim} has caught up on {len(missed)} writes.", 2)
-    client.admin.ask_each(lambda rid, _: ThrottleHints(rid, Settings().hints_per_s))
+    client.admin.ask_each(lambda rid, _: ThrottleHints(rid, Settings().hints_per_s, reset=True))
 
 
 def trees(film: Film) -> None:

@@ -18,6 +18,7 @@ from kvctl.client.space import lacking_space, must_fit, partition_bytes, space_p
 from kvctl.facts.growth import slowdown_warnings
 from kvctl.facts.health import DOWN, held, reports_of, size, span, states, unsure_of, up_of
 from kvctl.facts.movetime import Work, mean_partition, speed_of, whole_move_s
+from kvctl.facts.orders import StandingOrder, inherited_by, standing_orders
 from kvctl.facts.quorums import Quorums, of_cluster, quorums_if_up
 from kvctl.facts.racks import (
     UPDATE_RACKS,
@@ -33,6 +34,7 @@ from kvctl.facts.racks import (
 from kvctl.facts.replicasets import ReplicaSets, replica_sets
 from kvctl.output import show, suggest
 from kvnode.protocol.legacy.moves import lacks_room
+from kvnode.protocol.orders import MOVES_THROTTLE
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ChangeKind, ClusterReport, Plan
 from kvnode.protocol.ring import Member, Ring
@@ -75,6 +77,8 @@ class Cost(Struct, frozen=True):
     """What the loss of each rack would cost after it."""
     sets: tuple[ReplicaSets, ReplicaSets] | None = None
     """The replica sets before and after it, if it regroups or the cluster keeps groups."""
+    orders: tuple[StandingOrder, ...] = ()
+    """Those that will be in force while it is carried out."""
 
     @property
     def replicas_moved(self) -> int:
@@ -133,6 +137,10 @@ def cost(plan: Plan, cluster: ClusterReport) -> Cost:
             work = _size_of(plan.ring, transfer, sizes)
             incoming[transfer.taker] = incoming.get(transfer.taker, Work()).plus(work)
     throttles = {node: r.moves.throttle_bytes_per_s for node, r in reports.items() if r.moves}
+    joining = [m.id for m in plan.ring.members if cluster.ring.member(m.id) is None]
+    for node in joining:
+        if (inherited := inherited_by(cluster, node, MOVES_THROTTLE)) is not None:
+            throttles[node] = inherited
     speed = speed_of(reports.values())
     times = [speed.receiving_s(work, throttles.get(node, 0)) for node, work in incoming.items()]
     drops = [
@@ -162,6 +170,7 @@ def cost(plan: Plan, cluster: ClusterReport) -> Cost:
         sets=(replica_sets(cluster.ring), replica_sets(after))
         if plan.regroup or after.keeps_groups
         else None,
+        orders=tuple(standing_orders(cluster, joining)),
     )
 
 

@@ -23,6 +23,7 @@ from kvctl.facts.health import (
     strangers,
     unsure_of,
 )
+from kvctl.facts.orders import standing_orders
 from kvctl.facts.quorums import Quorums, of_cluster
 from kvctl.facts.racks import actual_ring, rack_losses, racks_json, racks_text
 from kvctl.facts.rules import FAIL, OK, WARN, Finding, verdict, worst_first
@@ -88,6 +89,8 @@ def status_view(
             for one in report.strangers
         ],
     }
+    orders = standing_orders(cluster)
+    data["orders"] = [order.json() for order in orders]
     versions = {report.version for report in reports_of(cluster)}
     table = Table(
         columns=STATUS_COLUMNS,
@@ -107,6 +110,7 @@ def status_view(
                 for node, why in ended.items()
             ),
             *((progress_text(way),) if way.partitions else ()),
+            *(order.line for order in orders),
             *_guests(cluster),
             *_tombstones(cluster),
             *_dropped(cluster),

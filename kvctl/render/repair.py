@@ -10,8 +10,10 @@ from collections.abc import Sequence
 
 from kvctl.facts.differences import why_differs
 from kvctl.facts.health import Held, held, reports_of, silent, size, span, uncounted
+from kvctl.facts.orders import standing_orders
 from kvctl.output import Object, Table, View, aligned, show, utc
 from kvctl.render.merkle import keys_covered, trace_json, trace_text
+from kvnode.protocol.orders import HINTS_THROTTLE
 from kvnode.protocol.reports import ExchangeTrace, ExchangeView, NodeReport, RepairView
 from kvnode.protocol.requests import ClusterReport
 
@@ -43,6 +45,7 @@ def hints_view(cluster: ClusterReport) -> View:
     below = (f"no hints are {'known' if quiet else 'kept'}",) * (not kept)
     if quiet:
         below = (*below, show(uncounted(quiet)))
+    below += tuple(o.line for o in standing_orders(cluster) if o.limit is HINTS_THROTTLE)
     right = frozenset({"HINTS", "BYTES", "OLDEST", "RATE", "LEFT", "DELIVERED"})
     table = Table(columns, tuple(_held_row(h) for h in kept), right, 8, below=below)
     data: Object = {"hints": objects, "count": len(objects), "held": total, "silent": quiet}

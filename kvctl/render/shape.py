@@ -139,6 +139,7 @@ def plan_view(plan: Plan, found: Cost, way: Progress) -> View:
         "placement": plan.ring.placement,
         "fewest_moves": plan.fewest_moves,
         "advice": list(groups_advice(plan)),
+        "orders": [order.json() for order in found.orders],
     }
     nodes = sorted(found.before.keys() | found.after.keys())
     takes, gives = (
@@ -207,6 +208,7 @@ def regroup_lines(plan: Plan, found: Cost) -> tuple[str, ...]:
 def _below(plan: Plan, found: Cost, way: Progress) -> tuple[str, ...]:
     lines = [f"[WARN] {show(warning)}" for warning in found.warnings]
     lines += groups_advice(plan)
+    lines += (order.line for order in found.orders)
     if plan.problem:
         lines.append(f"It cannot be committed: {show(plan.problem)}")
     if way.partitions:

@@ -31,3 +31,6 @@ hash tree. The limits by count suit small rows, and this one suits large rows.""
 UNSEEN_ROW_SHARE = 8
 """A row that has yet to be fetched counts with this part of the largest size that it may have. So they
 can exceed the limit by that factor, and small ones are still repaired quickly."""
+
+HELD_GAP_MS = 2_500
+"""A limit counts as holding work back until no work has waited for it for so long."""

@@ -128,3 +128,10 @@ the oldest are dropped, removed ones first."""
 
 SCALING_LOCK_MS = 480_000
 """How long an autoscaler holds its lock without renewing it: a launch, the wait for the node, and a commit."""
+
+INHERIT_RETRY_MS = 250
+"""How often a joining node asks a member for its orders, until that one answers."""
+
+INHERIT_WAIT_MS = 1_000
+"""Longest that a joining node waits for the orders of a member whose heartbeats it gets.
+Then it begins to copy."""

@@ -39,6 +39,7 @@ from kvnode.core.notifications.wiring import Notifications
 from kvnode.core.operations.explain import held_of_key, state_of
 from kvnode.core.operations.faultdesk import Breakable, FaultDesk
 from kvnode.core.operations.observer import Observer, Vitals
+from kvnode.core.operations.orderdesk import OrderDesk
 from kvnode.core.operations.restore import Restorer
 from kvnode.core.operations.snapshot import OpenSnapshots
 from kvnode.core.reception import Reception
@@ -60,6 +61,7 @@ from kvnode.core.values.hashtree import span_of
 from kvnode.protocol import causes, events
 from kvnode.protocol import messages as m
 from kvnode.protocol.history import Probe, ProbeReply
+from kvnode.protocol.orders import BUDGET, HINTS_THROTTLE, MOVES_THROTTLE, WorkLimit
 from kvnode.protocol.ring import Member, Partition, Ring
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
 
@@ -162,6 +164,7 @@ class Node:
         every.add(local.questions, self._requesting.replica, self._requesting.scanner)
         every.add(self._reception.read_answers)
         every.add(self._rerouting, self._losses, self.fault_desk, self._restorer)
+        every.add(self._order_desk)
 
     def _wire_requests(self) -> None:
         self._requesting = requesting = Requesting(
@@ -256,6 +259,12 @@ class Node:
     def _wire_topology(
         self, ballots: Ballots, as_member: Member, *, keys: Callable[[], int]
     ) -> None:
+        setters: dict[WorkLimit, Callable[[int], None]] = {
+            MOVES_THROTTLE: self.transfers.pace.set_limit,
+            HINTS_THROTTLE: self.hints.set_limit,
+            BUDGET: self._local.budget.set_minimum,
+        }
+        self._order_desk = OrderDesk(self._local, setters, self.membership.epoch_of)
         self.shaping = Shaping(
             self._local,
             ballots,
@@ -265,6 +274,7 @@ class Node:
             as_member=as_member,
             keys=keys,
             transfers=self.transfers,
+            awaits_orders=self._order_desk.awaits_orders,
             answering=self._answering.answering,
             unchecked=self._tenures.unchecked,
             heard=self._tenures.heard_by,
@@ -332,6 +342,7 @@ class Node:
             if self._recovery.cut and self.shaping.taking.timed:
                 self.shaping.taking.on_lost()  # its notes were synced, and later writes were not
             self.shaping.topology.go_on()
+            self._order_desk.on_start()
         if self._losses.rebuilds != self._table_health.rebuilds:
             self._losses.look()
         outbox = local.outbox

@@ -38,7 +38,7 @@ from kvnode.core.transfer.wiring import Transfers
 from kvnode.protocol import messages as m
 from kvnode.protocol.annotations import Annotate, GossipAnnotations, LockScaling
 from kvnode.protocol.ring import Member, Partition, Ring
-from kvnode.protocol.types import Address, Millis, NodeId
+from kvnode.protocol.types import Millis, NodeId
 
 
 class Shaping:
@@ -55,6 +55,7 @@ class Shaping:
         as_member: Member,
         keys: Callable[[], int],
         transfers: Transfers,
+        awaits_orders: Callable[[], bool],
         answering: Callable[[int], bool],
         heard: Callable[[Collection[NodeId]], bool],
         unchecked: Callable[[], bool],
@@ -102,9 +103,9 @@ class Shaping:
             on_superseded=on_superseded,
             stewards=self.steward.stewards,
         )
-        self._wire_moves(transfers)
+        self._wire_moves(transfers, awaits_orders)
 
-    def _wire_moves(self, transfers: Transfers) -> None:
+    def _wire_moves(self, transfers: Transfers, awaits_orders: Callable[[], bool]) -> None:
         local, membership = self._local, self._membership
         self._transfers = transfers
         self.taking = Taker(
@@ -114,6 +115,7 @@ class Shaping:
             prove=self._exchange,
             stewards=self.steward.stewards,
             fetcher=transfers.receiver,
+            awaits_orders=awaits_orders,
         )
         self.leftovers = Leftovers(
             local,
@@ -172,8 +174,6 @@ class Shaping:
             from_client(m.AskPlan, self.steward.on_ask_plan),
             from_client(m.CommitPlan, self.steward.on_commit),
             from_client(m.CancelMoves, self.steward.on_cancel),
-            from_client(m.ThrottleMoves, self._on_throttle),
-            from_client(m.SetBudget, self._on_set_budget),
             from_client(Annotate, self.annotations.on_annotate),
             from_client(LockScaling, self.annotations.on_lock),
         )
@@ -202,14 +202,6 @@ class Shaping:
         self.topology.on_ask_ring(sender, ask)
         if ask.staged != self.staging.hash() and sender in self._local.routes.others:
             self.staging.tell(sender)
-
-    def _on_throttle(self, client: Address, ask: m.ThrottleMoves) -> None:
-        self._transfers.pace.set_limit(ask.bytes_per_s)
-        self._local.outbox.send(client, m.Done(ask.rid, ask.bytes_per_s))
-
-    def _on_set_budget(self, client: Address, order: m.SetBudget) -> None:
-        self._local.budget.set_minimum(order.percent)
-        self._local.outbox.send(client, m.Done(order.rid, order.percent))
 
     # ---- another ring ----------------------------------------------------------------------
 

@@ -15,6 +15,7 @@ caches.py        the declarations of cache databases, and their figures
 annotations.py   what operators and autoscalers note in the cluster
 backup/          snapshots of nodes, and the blocks of a restore
 events.py        every event, declared once; `eventtype.py` says what a declaration is
+orders.py        the standing orders and settings that limit background work, declared once
 faultkinds.py    every kind of fault, declared once
 faults.py        faults that someone orders inside a node
 spelling.py      how people write times, shares and rates

@@ -143,6 +143,13 @@ REPAIR_ABORTED = _declare(
     DEBUG,
     "repair of partition {partition:d} with {node} aborted at step {step}: {reason}",
 )
+REPAIR_LIMIT_ZERO = _declare(
+    "repair_limit_zero",
+    "repair",
+    WARNING,
+    "repair_bytes_per_s is 0, which stalls the repairs that this node starts; for no limit, give a "
+    "large number",
+)
 REPAIR_PAUSED = _declare("repair_paused", "repair", INFO, "anti-entropy was paused by an operator")
 REPAIR_RESUMED = _declare(
     "repair_resumed", "repair", INFO, "anti-entropy was resumed by an operator"
@@ -293,6 +300,9 @@ RING_BUFFER_FULL = _declare(
     INFO,
     "dropped messages from {node}: they need a newer ring than this node has, and their "
     "buffer is full",
+)
+ORDER_INHERITED = _declare(
+    "order_inherited", "outside", INFO, "this node takes the order {limit} = {value:d} from {node}"
 )
 JOIN_REQUESTED = _declare(
     "join_requested",

@@ -254,7 +254,7 @@ class ReplicaScanned(Wire, frozen=True, tag=47):
 class Report(Wire, frozen=True, tag=48):
     """Asks a node for its report."""
 
-    rules = Rules(Role.NODE, EpochRule.NONE, control=True)
+    rules = Rules(Role.NODE, EpochRule.NONE, control=True, from_strangers=True)
 
     rid: Rid
     roots: bool = False

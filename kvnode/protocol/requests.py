@@ -272,6 +272,8 @@ class ThrottleHints(Wire, frozen=True, tag=10):
 
     rid: Rid
     per_s: Annotated[int, Meta(ge=1, le=config.HINTS_PER_S_CEILING)]
+    reset: bool = False
+    """Return to the setting instead. An older node takes the value."""
 
 
 class RunRepair(Wire, frozen=True, tag=11):
@@ -455,6 +457,8 @@ class ThrottleMoves(Wire, frozen=True, tag=31):
 
     rid: Rid
     bytes_per_s: Count
+    reset: bool = False
+    """Return to the setting instead. An older node takes the value."""
 
 
 class SetBudget(Wire, frozen=True, tag=210):
@@ -466,6 +470,8 @@ class SetBudget(Wire, frozen=True, tag=210):
 
     rid: Rid
     percent: Annotated[int, Meta(ge=1, le=100)]
+    reset: bool = False
+    """Return to the setting instead. An older node takes the value."""
 
 
 # ---- node -> client ------------------------------------------------------------------------

@@ -5,6 +5,7 @@ A test reads each line as the command line would, so none of them can be out of 
 
 from __future__ import annotations
 
+from kvctl.output import suggest
 from kvnode.protocol.faultkinds import FAULT_KINDS
 
 EXAMPLES = {
@@ -208,11 +209,12 @@ EXAMPLES = {
     """,
     "cluster budget": """
         kvctl cluster budget 100
-        kvctl cluster budget 20
+        kvctl cluster budget default
     """,
     "cluster throttle": """
         kvctl cluster throttle 10MB/s
-        kvctl cluster throttle none
+        kvctl cluster throttle default              # each node returns to its setting
+        kvctl cluster throttle none                 # no limit at all
     """,
     "ring show": """
         kvctl ring show
@@ -262,7 +264,7 @@ EXAMPLES = {
     """,
     "hints throttle": """
         kvctl hints throttle 500/s
-        kvctl hints throttle 2000
+        kvctl hints throttle default
     """,
     "repair status": """
         kvctl repair status
@@ -289,7 +291,9 @@ EXAMPLES = {
         kvctl repair waive --yes
     """,
     **{
-        f"fault {name}": "\n".join(f"kvctl fault {name} {words}" for words in kind.examples)
+        f"fault {name}": "\n".join(
+            suggest("kvctl fault {} ", name) + words for words in kind.examples
+        )
         for name, kind in FAULT_KINDS.items()
     },
     "fault ls": """

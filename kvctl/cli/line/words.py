@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from contextlib import suppress
 
 from kvctl.client.errors import Invalid, KvError
 from kvctl.output import FIELD, FORMATS
@@ -135,6 +136,14 @@ def byte_count(text: str) -> int:
 def byte_rate(text: str) -> int:
     """Read a rate: `10MB/s`, `10MB`, or `none` for no limit, which is 0. Raises `Usage`."""
     return 0 if text == "none" else byte_count(text.removesuffix("/s"))
+
+
+def percentage(text: str) -> int:
+    """Read a whole percentage from 1 to 100: `20` or `20%`. Raises `Usage`."""
+    with suppress(ValueError):
+        if 1 <= (percent := int(text.removesuffix("%"))) <= 100:
+            return percent
+    raise Usage(f"{text!r} is not a percentage from 1 to 100: write 20, or default")
 
 
 def per_second(text: str) -> int:

@@ -12,6 +12,7 @@ What they show is found in `kvctl/facts` and drawn in `kvctl/render`. What they 
     node.py          `kvctl node`; `nodeadd.py` is its command `add`
     ring.py          `kvctl ring`
     hints.py         `kvctl hints`
+    limits.py        what the commands for throttles and the budget share
     repair.py        `kvctl repair`
     damage.py        `kvctl repair scrub` and `kvctl fault bitrot`
     events.py        `kvctl events`

@@ -16,7 +16,8 @@ import typer
 
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import agreed
-from kvctl.cli.line.words import byte_rate
+from kvctl.cli.line.words import byte_rate, percentage
+from kvctl.cli.nodes.limits import DEFAULT, order_limit
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.effects import Changes, Destroys, Reads
 from kvctl.output import show, suggest
@@ -348,54 +349,48 @@ def throttle(
         typer.Argument(
             metavar="RATE",
             show_default=False,
-            help="The limit for each node, such as 10MB/s, or none.",
+            help="The limit for each node, such as 10MB/s; none for no limit; or default.",
         ),
     ],
 ) -> None:
-    """Limit the transfer rate of each node."""
-    from kvctl.operate.orders import obeyed, obeyed_view
+    """Limit the transfer rate of each node.
+
+    The limit lasts until a node restarts, and a node that joins takes it. With default, each node
+    returns to its setting transfer_bytes_per_s.
+    """
+    from kvnode.protocol.orders import MOVES_THROTTLE
     from kvnode.protocol.requests import ThrottleMoves
 
-    per_s = byte_rate(rate)
-    client = ctl.client()
-    # Nodes outside need it, too: a node that joins will receive most.
-    outside = [one.member for one in ctl.look().outside]
-    result = obeyed(
-        client.admin.ask_each(
-            lambda rid, _: ThrottleMoves(rid, per_s), None, ctl.timeout_s, outside
-        )
+    per_s = None if rate == DEFAULT else byte_rate(rate)
+    result = order_limit(
+        ctl, MOVES_THROTTLE, ThrottleMoves, per_s, field="bytes_per_s", outside=True
     )
-    ctl.show(obeyed_view("cluster.throttle", result, "bytes_per_s", bytes_per_s=per_s))
     _raise(result.problem("the throttle", "kvctl status"))
 
 
-@command(app, Changes(result="background work gets at least {0} % of the time"))
+@command(app, Changes(result="the budget for background work is {0}"))
 def budget(
     ctl: Ctl,
     percent: Annotated[
-        int,
+        str,
         typer.Argument(
             metavar="PERCENT",
-            min=1,
-            max=100,
             show_default=False,
-            help="The minimum share of each node's time. With 100, clients have no priority.",
+            help="The minimum share of each node's time, from 1 to 100, or default. With 100, "
+            "clients have no priority.",
         ),
     ],
 ) -> None:
     """Give moves and repairs more time while clients are served.
 
-    The share lasts until a node restarts. Its default is the setting background_percent.
+    The share lasts until a node restarts. With default, each node returns to its setting
+    background_percent.
     """
-    from kvctl.operate.orders import obeyed, obeyed_view
+    from kvnode.protocol.orders import BUDGET
     from kvnode.protocol.requests import SetBudget
 
-    outside = [node.member for node in ctl.look().outside]
-    admin = ctl.client().admin
-    result = obeyed(
-        admin.ask_each(lambda rid, _: SetBudget(rid, percent), None, ctl.timeout_s, outside)
-    )
-    ctl.show(obeyed_view("cluster.budget", result, "percent", percent=percent))
+    share = None if percent == DEFAULT else percentage(percent)
+    result = order_limit(ctl, BUDGET, SetBudget, share, field="percent", outside=True)
     _raise(result.problem("the change", "kvctl status; a budget needs version 0.4.0 on the node"))
 
 

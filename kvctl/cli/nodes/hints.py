@@ -15,6 +15,7 @@ from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.watching import EVERY, Every, Watch, shown
 from kvctl.cli.line.words import per_second
+from kvctl.cli.nodes.limits import DEFAULT, order_limit
 from kvctl.effects import Changes, Destroys, Reads
 
 if TYPE_CHECKING:
@@ -97,16 +98,21 @@ def throttle(
     ctl: Ctl,
     rate: Annotated[
         str,
-        typer.Argument(metavar="RATE", show_default=False, help="Hints per second: 500 or 500/s."),
+        typer.Argument(
+            metavar="RATE", show_default=False, help="Hints per second: 500 or 500/s; or default."
+        ),
     ],
 ) -> None:
-    """Limit how many hints per second a node delivers to each other node."""
-    from kvctl.operate.orders import obeyed_view
+    """Limit how many hints per second a node delivers to each other node.
+
+    The limit lasts until a node restarts, and a node that joins takes it. With default, each node
+    returns to its setting hints_per_s.
+    """
+    from kvnode.protocol.orders import HINTS_THROTTLE
     from kvnode.protocol.requests import ThrottleHints
 
-    per_s = per_second(rate)
-    result = _ask(ctl, lambda rid, _: ThrottleHints(rid, per_s), None)
-    ctl.show(obeyed_view("hints.throttle", result, "per_s", per_s=per_s))
+    per_s = None if rate == DEFAULT else per_second(rate)
+    result = order_limit(ctl, HINTS_THROTTLE, ThrottleHints, per_s, field="per_s", outside=False)
     _judge(result, "the throttle")
 
 

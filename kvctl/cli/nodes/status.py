@@ -84,6 +84,7 @@ def _findings(
     warnings that injected faults explain. Scripts read those of `check` as they are.
     """
     from kvctl.facts.health import silent
+    from kvctl.facts.ordernotes import order_notes
     from kvctl.facts.rules import findings
     from kvctl.facts.unsupported import unsupported_notes
     from kvctl.operate.diagnose import diagnose, label_present
@@ -105,6 +106,7 @@ def _findings(
     if until_ms is None:
         diagnosis.notes.extend(unsupported_notes(filter(None, cluster.reports)))
         diagnosis.notes.extend(port_notes(cluster))
+        diagnosis.notes.extend(order_notes(cluster))
     return found, diagnosis
 
 

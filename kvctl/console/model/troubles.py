@@ -21,11 +21,13 @@ from kvctl.console.model.sample import GONE, HELD, cluster_report
 from kvctl.console.model.view import ClusterView, NodeRow, fault_name, node_list
 from kvctl.facts.differences import known
 from kvctl.facts.health import DOWN, SUSPECT, Held, span
+from kvctl.facts.ordernotes import order_notes
 from kvctl.facts.quorums import Quorums, side_text
 from kvctl.facts.rules import FAIL, OK, Finding, findings
 from kvctl.output import natural_key
 from kvctl.render.faults import Listed
 from kvnode.protocol.faultkinds import PARTITION
+from kvnode.protocol.orders import LIMITS
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.ring import Ring
 
@@ -141,6 +143,7 @@ def troubles_of(view: ClusterView, now_ms: int) -> list[Trouble]:
         for finding in (*findings(report, local=bool(view.sample.processes)), *view.sample.scanned):
             if finding.state != OK:
                 found += _rows_of(finding, view, now_ms)
+        found += _orders(order_notes(report))
     found += _faults(view, now_ms)
     found += _diagnosed(view, now_ms)
     return sorted(found, key=lambda trouble: LEVELS.index(trouble.level))
@@ -171,6 +174,22 @@ def _rows_of(finding: Finding, view: ClusterView, now_ms: int) -> list[Trouble]:
             )
         ]
     return [replace(row, level=level, advice=finding.next) for row in rows]
+
+
+def _orders(notes: list[Finding]) -> Iterator[Trouble]:
+    """The limits that hold work back, and the standing orders."""
+    names = {limit.name: limit.command for limit in LIMITS}
+    for note in notes:
+        command = _command_in(note.next)
+        yield Trouble(
+            key=f"{note.rule} {note.variant} {bool(command)}",
+            level=NOTE,
+            what=f"{note.rule}: {names[note.variant] if command else note.variant}",
+            why=note.detail,
+            heals="when you end the order" if command else "when you raise the setting",
+            command=command,
+            advice=note.next,
+        )
 
 
 def _diagnosed(view: ClusterView, now_ms: int) -> Iterator[Trouble]:

@@ -175,7 +175,7 @@ class Hints(Page):
     async def action_throttle(self) -> None:
         """Ask for a limit, and apply it to all nodes."""
         values = await self.app.push_screen_wait(
-            Form("Throttle", [("rate", "500/s", "hints per second that each node delivers")])
+            Form("Throttle", [("rate", "500/s", "hints per second to each node, or default")])
         )
         if values:
             self.board.act(Action(("hints", "throttle", values["rate"])))

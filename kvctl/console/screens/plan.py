@@ -289,6 +289,7 @@ def plan_lines(plan: Plan, planned: Cost, width: int) -> list[Line]:
         (amount,),
         (quorums,),
         *((line,) for line in regroup_lines(plan, planned)[:2]),
+        *(((f"order: {order.text}", "dim"),) for order in planned.orders[:1]),
         *(((f"! {warning}", "warn"),) for warning in planned.warnings[:2]),
         ((suggest("$ kvctl cluster commit {}", plan.id), "accent"), ("  C runs it", "dim")),
     ]

@@ -31,6 +31,7 @@ from kvctl.facts.diagnosis.timeline import Episode, Incident, Timeline, latency_
 from kvctl.facts.diagnosis.wording import clock, duration, listed
 from kvctl.facts.evidence import Evidence
 from kvctl.facts.health import span
+from kvctl.facts.ordernotes import HELD_BACK, ORDER
 from kvctl.facts.rules import FAIL, NOBODY, NOTE, WARN, Finding
 from kvctl.output import show, tally
 from kvnode.protocol.measurements import FIRST
@@ -45,6 +46,8 @@ GAP_MS = 15_000
 """A longer time without samples is reported."""
 AFTEREFFECTS = ("hints", "needs repair", "recovering", "votes")
 """The warnings of `rules.py` that follow an incident, and mostly end by themselves."""
+WAITING = ("ring agreed",)
+"""The further warnings that a limit on background work can prolong."""
 
 
 class HistoryRule(NamedTuple):
@@ -147,12 +150,18 @@ def most_important_first(present: Sequence[Finding], noted: Sequence[Finding]) -
     """Put the failures and warnings of `rules.findings` among the notes."""
     warnings = [finding for finding in present if finding.state == WARN]
     outages = [note for note in noted if note.rule in OUTAGES and note.ended_ms is None]
+    held = [note for note in noted if note.rule == HELD_BACK]
+    waiting = WAITING if held else ()
+    orders = [note for note in noted if note.rule == ORDER]
     return [
         *(finding for finding in present if finding.state == FAIL),
         *outages,
-        *(warning for warning in warnings if warning.rule not in AFTEREFFECTS),
-        *(note for note in noted if note not in outages),
+        *(warning for warning in warnings if warning.rule not in (*AFTEREFFECTS, *waiting)),
+        *held,
+        *(warning for warning in warnings if warning.rule in waiting),
+        *(note for note in noted if note not in (*outages, *held, *orders)),
         *(warning for warning in warnings if warning.rule in AFTEREFFECTS),
+        *orders,
     ]
 
 

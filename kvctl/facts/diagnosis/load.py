@@ -228,7 +228,8 @@ def _slowdown(timeline: Timeline, episode: Episode) -> Incident | None:
             Evidence(share, "background work", "%", plot),
             Evidence(rates, "p90 latency", "ms", timeline.plot(episode, _p90_ms)),
         ),
-        next="let it finish, or give it less time: kvctl cluster budget 10",
+        next="let it finish, or give it less time: kvctl cluster budget 10, and afterwards "
+        "kvctl cluster budget default",
     )
 
 

@@ -65,6 +65,7 @@ from kvnode.protocol.messages import (
     TreeCompared,
     WriteReplica,
 )
+from kvnode.protocol.orders import REPAIR_THROTTLE
 from kvnode.protocol.refusals import BUSY
 from kvnode.protocol.types import Millis, NodeId, WallMillis
 
@@ -223,6 +224,7 @@ class AntiEntropy:
     def _may_step(self, exchange: Exchange) -> bool:
         local = self._local
         if not self._throttle.allows(local.now):
+            local.limits.note_held(REPAIR_THROTTLE, local.now)
             return False
         if not (exchange.spans or exchange.leaves or exchange.again or exchange.until):
             return True  # only its end is left

@@ -42,9 +42,9 @@ from kvnode.protocol.messages import (
     ReadHint,
     ReplicaRead,
     ReplicaRefused,
-    ThrottleHints,
     WriteReplica,
 )
+from kvnode.protocol.orders import HINTS_THROTTLE
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import Address, Millis, NodeId
 
@@ -86,7 +86,6 @@ class Hints:
         return (
             from_client(DeliverHints, self.on_deliver),
             from_client(DropHints, self.on_drop),
-            from_client(ThrottleHints, self.on_throttle),
         )
 
     def rows_for_nodes(self) -> tuple[Handled, ...]:
@@ -356,6 +355,8 @@ class Hints:
                 )
                 if kept.allowance >= 1 and self._local.budget.admits(Background.HINTS):
                     self._deliver(owner, kept, now)
+                if kept.queue and kept.allowance < 1:
+                    self._local.limits.note_held(HINTS_THROTTLE, now)
 
     def _deliver(self, owner: NodeId, kept: HintQueue, now: Millis) -> None:
         local = self._local
@@ -482,7 +483,6 @@ class Hints:
             self._local.event(events.HINTS_DROPPED(hints=len(keys), node=ask.owner))
         self._outbox.ack(client, Done(ask.rid, len(keys)))
 
-    def on_throttle(self, client: Address, ask: ThrottleHints) -> None:
-        """An operator sets how many hints a second are delivered."""
-        self._per_s = ask.per_s
-        self._outbox.send(client, Done(ask.rid, ask.per_s))
+    def set_limit(self, per_s: int) -> None:
+        """Set how many hints a second are delivered to each owner."""
+        self._per_s = per_s

@@ -27,6 +27,7 @@ from kvnode.core.state.dispatch import Handled, from_client
 from kvnode.core.state.local import Local
 from kvnode.protocol import events
 from kvnode.protocol.messages import Done, ExchangeView, PauseRepair, RepairView, RunRepair
+from kvnode.protocol.orders import REPAIR_PAUSE
 from kvnode.protocol.ring import Partition
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
 
@@ -129,6 +130,7 @@ class Schedule:
     def on_pause(self, client: Address, ask: PauseRepair) -> None:
         """An operator pauses or resumes exchanges."""
         self.paused = ask.paused
+        self._local.limits.order(REPAIR_PAUSE, 1 if ask.paused else None)
         self._local.event(events.REPAIR_PAUSED() if ask.paused else events.REPAIR_RESUMED())
         self._local.outbox.send(client, Done(ask.rid, len(self._queue)))
 
@@ -188,6 +190,8 @@ class Schedule:
         if now >= self._next_urgent:
             self._next_urgent = now + config.URGENT_REPAIRS_MS
             self._refusals.clear()
+            if self.paused and (self._local.standing.recovering or len(self._differing)):
+                self._local.limits.note_held(REPAIR_PAUSE, now)
             for partition, peer in self._urgent():
                 if peer in (self._local.routes.peers[partition] or ()):
                     self._queue.setdefault((Partition(partition), peer))

@@ -206,7 +206,7 @@ class Observer:
         local.activity.directory.collect()
         derived = local.requests.counters()
         derived["serving_clients"] = int(local.budget.serving)
-        derived["background_percent"] = local.budget.minimum_percent
+        derived |= local.limits.counters(local.now)
         report = msgspec.structs.replace(
             vitals,
             id=local.me,

@@ -20,6 +20,7 @@ pagedkeys.py   which keys have large collections, as a hint
 damage.py      the damaged rows that were met, and the proof of which version one was
 floors.py      below which ballot a partition takes nothing for a register that is not there
 budget.py      shares the time that clients leave among the background tasks
+limits.py      the orders in force, and which limits hold background work back
 memory.py      the budget of memory for requests
 demand.py      how much of it a request will need
 intake.py      stores row files, for transfers and restores

@@ -79,6 +79,14 @@ class Budget:
             return 1.0
         return max(self.minimum_percent / 100, (1 - self._load) * config.BUDGET_SHARE_OF_IDLE)
 
+    @property
+    def is_at_minimum(self) -> bool:
+        """Whether moves, refills or hints want time, and clients leave them only the minimum."""
+        tasks = Background.REFILL, Background.HINTS, Background.MOVE
+        return (
+            not self._demands.keys().isdisjoint(tasks) and self.total <= self.minimum_percent / 100
+        )
+
     def admits(self, task: Background) -> bool:
         """Whether a task that has work may take a step now. If not, it asks again at the next tick."""
         if not self.limited:

@@ -31,6 +31,7 @@ from kvnode.core.state.contention import Contention
 from kvnode.core.state.damage import DamagedRows
 from kvnode.core.state.events import EventLog
 from kvnode.core.state.intake import FileIntake
+from kvnode.core.state.limits import WorkLimits
 from kvnode.core.state.members import Members
 from kvnode.core.state.memory import MemoryBudget
 from kvnode.core.state.outbox import Outbox
@@ -80,6 +81,7 @@ class Local:
         "generation",
         "intake",
         "latency",
+        "limits",
         "majority_ahead",
         "me",
         "median_ahead",
@@ -141,6 +143,7 @@ class Local:
         self.contention = Contention()
         self.paged_keys = PagedKeys(self.outbox)
         self.caches = Caches(self.outbox, settings, lambda: self.now)
+        self.limits = WorkLimits(settings)
         self.budget = Budget(settings.background_percent)
         self.intake = FileIntake(store, self.outbox, self.budget)
         self.damage = DamagedRows(store)

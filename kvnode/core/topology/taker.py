@@ -107,15 +107,17 @@ class Taker:
         prove: Callable[[Partition, NodeId], bool],
         stewards: Callable[[], list[NodeId]],
         fetcher: Fetcher,
+        awaits_orders: Callable[[], bool],
     ) -> None:
         """`epoch_of`: the epoch that a member is known to hold durably. `down`: whether a member is
         down, by more than one opinion. `prove` begins an exchange of a partition with a member, and
         returns False where one of that partition is under way. `stewards`: who proposes what is
-        ready.
+        ready. `awaits_orders`: whether this node has yet to learn the members' throttles.
         """
         self._local = local
         self._outbox = local.outbox
         self._fetcher = fetcher
+        self._awaits_orders = awaits_orders
         self._received = self._leaves_received = 0
         """Bytes and leaves of all files of the present moves."""
         self._taken: dict[int, Taken] = {}
@@ -342,6 +344,8 @@ class Taker:
         sources = self._sources(taken)
         if self._local.store.fullness:
             sources, taken.waiting = [], "the disk of this node is full"
+        elif sources and self._awaits_orders():
+            sources, taken.waiting = [], "the members have not reported their throttles yet"
         elif sources and (no_room := self._lack_of_room(taken)):
             taken.waiting = no_room
             if now < self._ask_size_at:

@@ -31,6 +31,7 @@ from kvnode.core.values.consensus import decode_register, hole_of, learn
 from kvnode.core.values.hashtree import SLOT_LEAVES, span_of
 from kvnode.core.values.rowfile import NO_ROWS, FileRows
 from kvnode.core.values.store import HOLE, Unreadable
+from kvnode.protocol.orders import MOVES_THROTTLE
 from kvnode.protocol.replication import ReplicaRefused
 from kvnode.protocol.topology import AskFile, Purpose, SpanFile
 from kvnode.protocol.types import Millis, NodeId
@@ -127,6 +128,8 @@ class Receiver:
                 self._stop(self._close(rid), NO_ANSWER if stream.asking else "")
         for source in list(self._queues):
             self._ask_more(source)
+        if self.throttled:
+            self._local.limits.note_held(MOVES_THROTTLE, now)
 
     def _ask_more(self, source: NodeId) -> None:
         local, queue = self._local, self._queues.get(source)
