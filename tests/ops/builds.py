@@ -80,7 +80,13 @@ class Build(NamedTuple):
 TODAY = Build(__version__, ROOT)
 
 
-COMMITS = {"0.3.0": "397f16b2", "0.4.0": "1db3384e", "0.5.0": "4dc9b5db", "0.6.0": "62ee8e3d"}
+COMMITS = {
+    "0.3.0": "397f16b2",
+    "0.4.0": "1db3384e",
+    "0.5.0": "4dc9b5db",
+    "0.6.0": "62ee8e3d",
+    "0.7.0": "1f5d1394",
+}
 LAST_RELEASE = list(COMMITS)[-1]
 
 

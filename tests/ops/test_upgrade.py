@@ -89,7 +89,14 @@ def total(reports: list[NodeReport], counter: str) -> int:
 
 @pytest.mark.parametrize(
     ("version", "protocol", "data_format"),
-    [("0.3.0", 3, 4), ("0.4.0", 4, 5), ("0.5.0", 5, 6), ("0.6.0", 6, 7)],
+    [
+        ("0.3.0", 3, 4),
+        *[
+            pytest.param(*each, marks=pytest.mark.slow)
+            for each in [("0.4.0", 4, 5), ("0.5.0", 5, 6), ("0.6.0", 6, 7)]
+        ],
+        ("0.7.0", 7, 7),
+    ],
 )
 def test_an_earlier_release_is_upgraded_node_by_node_under_load(
     tmp_path: Path, kvctl: Kvctl, version, protocol, data_format
