@@ -253,8 +253,6 @@ class Loop:
                 self._local.event(self._doors.oversized.warnings.pop(0))
             if cut := self._doors.cut_deaf(self._local.now):
                 self._tell_of_cut(len(cut), config.UNSENT_MS_MAX, cut[0] if len(cut) == 1 else "")
-            if self._doors.buffered:
-                unread += self._doors.kept_bytes
         self._local.memory.unread = unread
         while self._sockets.strangers.warnings:
             self._local.event(self._sockets.strangers.warnings.pop(0))

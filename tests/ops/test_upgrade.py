@@ -21,6 +21,7 @@ from kvnode.protocol.codec import MEMBER_PROTOCOL
 from kvnode.protocol.reports import NodeReport
 from kvnode.shell.disk.format import FORMAT
 from tests.conftest import Kvctl, eventually
+from tests.harness import cases
 from tests.harness.live.workers import clients, door
 from tests.ops.builds import LAST_RELEASE, TODAY, Build, later, released
 from tests.ops.fleet import PATIENCE_S, Fleet
@@ -91,10 +92,7 @@ def total(reports: list[NodeReport], counter: str) -> int:
     ("version", "protocol", "data_format"),
     [
         ("0.3.0", 3, 4),
-        *[
-            pytest.param(*each, marks=pytest.mark.slow)
-            for each in [("0.4.0", 4, 5), ("0.5.0", 5, 6), ("0.6.0", 6, 7)]
-        ],
+        *cases.later(("0.4.0", 4, 5), ("0.5.0", 5, 6), ("0.6.0", 6, 7)),
         ("0.7.0", 7, 7),
     ],
 )

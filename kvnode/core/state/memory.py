@@ -71,7 +71,7 @@ class MemoryPool:
         free = UNLIMITED if is_oldest else self.capacity - self.used
         if self._replies and budget.lagging and not (is_oldest or own):
             return 0
-        if self._replies and 4 * budget.unread > budget.limit:
+        if self._replies and 4 * (budget.unread + budget.at_ports) > budget.limit:
             free = min(free, (budget.limit - budget.used) // self.copies)
         return own + free if free > 0 else own
 
@@ -180,7 +180,9 @@ class MemoryBudget:
         self._pools = self.input, self.transactions, self.items, self.values, self.steps
         self._queues = [pool.waiting for pool in self._pools]
         self.unread = 0
-        """The bytes that clients have not taken yet. The loop sets it."""
+        """The bytes that native clients have not taken yet. The loop sets it."""
+        self.at_ports = 0
+        """The same for the protocol ports, with the commands that wait there unparsed. The ports set it."""
         self.lagging = False
         """Whether a turn, a commit or the inbox was slow a moment ago. The driver sets it."""
         self.unanswered: dict[RequestId, Millis] = {}
@@ -192,7 +194,12 @@ class MemoryBudget:
     @property
     def used(self) -> int:
         """The memory that admitted requests are reckoned to need now."""
-        return self.unread + sum([pool.used * pool.copies for pool in self._pools])
+        return self.unread + self.at_ports + self.reserved
+
+    @property
+    def reserved(self) -> int:
+        """The part of that which is held in pools."""
+        return sum([pool.used * pool.copies for pool in self._pools])
 
     def await_reply(self, request: RequestId) -> None:
         """A request holds memory until its reply leaves."""

@@ -22,6 +22,7 @@ from typing import Any
 from kvnode import config
 from kvnode.core.metering.counts import DOOR_PREFIX, ClientUsage, PortCounts
 from kvnode.core.state.local import Local
+from kvnode.core.state.memory import MemoryBudget
 from kvnode.fronts.common.connection import Visitor
 from kvnode.fronts.common.desk import Tell
 from kvnode.fronts.common.oversized import Oversized
@@ -116,6 +117,7 @@ class Ports:
         self._overdue = OverdueInput(sockets, self._withhold)
         self._read_ahead_room = config.PIPELINE_BYTES_MAX
         """While `kept_bytes` are more, nothing is read ahead."""
+        self._memory: MemoryBudget | None = None
         self._inputs: InputMemory | None = None
 
     def attach(self, local: Local) -> None:
@@ -123,6 +125,7 @@ class Ports:
         local.requests.doors = self.counts
         self.paged_keys = local.paged_keys.hinted
         self.largest_pair_bytes = lambda: local.caches.largest_pair_bytes
+        self._memory = local.memory
         self._inputs = InputMemory(local.memory, self._sockets, self._resume_soon)
         self._read_ahead_room = min(local.memory.limit // 4, config.PIPELINE_BYTES_MAX)
 
@@ -350,6 +353,8 @@ class Ports:
             return []
         clients = list(self._unread)
         self.buffered = sum([len(client.out) + len(client.backlog) for client in clients])
+        if self._memory is not None:
+            self._memory.at_ports = self.kept_bytes if self.buffered else 0
         was, self._crowded = self._crowded, self.kept_bytes >= config.PIPELINE_BYTES_MAX
         for client in clients if was or self._crowded else ():
             if self._crowded and client.behind and now - client.moved_at > config.PIPELINE_STALL_MS:

@@ -248,10 +248,8 @@ class ConnectionClients(Workload):
 
     def settle(self) -> None:
         def holders() -> list[str]:
-            machines = [each for each in self.world.nodes.values() if each.up]
-            return [
-                each.name for each in machines if each.local.memory.used > each.local.memory.unread
-            ]
+            machines = self.world.nodes.values()
+            return [each.name for each in machines if each.up and each.local.memory.reserved]
 
         if not self.world.poll(lambda: not holders(), STEP_MS, config.QUEUE_MS_MAX):
             text = f"all clients are idle or blocked, and {holders()} hold memory for requests"

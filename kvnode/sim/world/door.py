@@ -126,7 +126,6 @@ class SimDoor:
         ports.on_turn(local.now, local.cluster_wall)
         ports.cut_deaf(local.now)
         ports.warnings.clear()
-        local.memory.unread = ports.kept_bytes
 
     def hear(self, name: ClientId, messages: list[Message]) -> None:
         """The node answers a client."""

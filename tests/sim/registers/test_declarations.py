@@ -37,7 +37,7 @@ def memcached(world, name, data):
     """All replies of a memcached port to these bytes."""
     wire, output = world.node(name).door.connect_memcached(), bytearray()
     wire._read = output.extend
-    wire._write(data + b"mn\r\n")
+    wire.write(data + b"mn\r\n")
     world.run_until(lambda: output.endswith(b"MN\r\n"))
     return bytes(output[:-4])
 

@@ -102,7 +102,7 @@ def test_a_native_put_is_refused_within_its_timeout():
     assert memory.used == BUDGET
 
 
-def test_of_a_client_that_has_left_only_the_writes_are_carried_out():
+def test_what_has_waited_for_long_is_refused_if_its_client_has_left():
     world, memory = filled()
     memory.unread = BUDGET
     world.node("n1").local.activity.directory.has_left = lambda *_: True
@@ -110,7 +110,8 @@ def test_of_a_client_that_has_left_only_the_writes_are_carried_out():
     world.run(3_000)
     memory.unread = 0
     world.run_until(lambda: read and write)
-    assert read[0].text.startswith("TRYAGAIN") and write == [8_001]
+    assert read[0].text.startswith("TRYAGAIN") and write[0].text.startswith("TRYAGAIN")
+    assert ask(world, "n1", "STRLEN k0") == 8_000
 
 
 READ_ALL = f"""EVAL "return redis.call('mget', unpack(KEYS))" 12 {KEYS}"""
