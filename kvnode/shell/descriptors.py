@@ -12,7 +12,7 @@ import errno
 import os
 import resource
 import sys
-import time
+from threading import Event
 
 from kvnode import config
 from kvnode.protocol import events
@@ -66,7 +66,10 @@ def can_open_files() -> bool:
     return True
 
 
-def wait_for_files() -> None:
-    """Block a background thread until it `can_open_files`."""
+def wait_for_files(stopping: Event | None = None) -> bool:
+    """Block a background thread until it `can_open_files`. False if it is told to stop before."""
+    stopping = stopping or Event()
     while not can_open_files():
-        time.sleep(config.ACCEPT_PAUSE_MS / 1000)
+        if stopping.wait(config.ACCEPT_PAUSE_MS / 1000):
+            return False
+    return True

@@ -38,7 +38,7 @@ _DROP_SYN = ctypes.create_string_buffer(
 _PROGRAM = struct.pack("HP", 4, ctypes.addressof(_DROP_SYN))
 
 
-class Gate:
+class ConnectionGate:
     """That of one ROUTER socket. Its thread ends with the socket's context."""
 
     def __init__(

@@ -59,7 +59,7 @@ from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import Address, NodeId
 from kvnode.shell.descriptors import DescriptorLimit
 from kvnode.shell.doors import Doors
-from kvnode.shell.gate import Gate
+from kvnode.shell.gate import ConnectionGate
 from kvnode.shell.security import Security
 from kvnode.shell.sharing import Received, Sharing
 from kvnode.shell.strangers import Strangers
@@ -139,7 +139,7 @@ class Transport:
         try:
             self._router.setsockopt(zmq.IPV6, bound.startswith("["))
             zap = security.zap if security else None
-            self._gate = Gate(self._router, f"tcp://{bound}", self._limit, zap)
+            self._gate = ConnectionGate(self._router, f"tcp://{bound}", self._limit, zap)
         except zmq.ZMQError:
             self.close()
             raise

@@ -14,9 +14,9 @@ from kvnode.shell.rebuild.offline import readable_rows
 from kvnode.shell.store import StoreFailed
 from tests.harness.shell import rot
 from tests.harness.shell.model import until
+from tests.harness.shell.storage import delete, opened, replace, write
 from tests.harness.shell.store import held
 from tests.harness.source import ROOT
-from tests.shell.test_lost_storage import delete, opened, replace, write
 
 PARTS = [("sqlite", "table.db"), ("sqlite", "log.db"), ("rocksdb", "table.rocks")]
 

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import shutil
 import sqlite3
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing
 from functools import partial
-from pathlib import Path
 
 import pytest
 
@@ -17,8 +14,7 @@ from kvnode import config
 from kvnode.config import Settings
 from kvnode.shell.engines import open_engine
 from kvnode.shell.store import StoreFailed
-from tests.harness.shell.sqlite import settle
-from tests.harness.shell.store import held
+from tests.harness.shell.storage import delete, move, opened, replace, write
 from tools.live.procs import free_ports
 
 FILES = [("sqlite", name) for name in ("", "log.db", "log.db-wal", "table.db", "table.db-wal")]
@@ -28,33 +24,6 @@ FILES += [("rocksdb", name) for name in ("", "log.db", "table.rocks", "*.sst", "
 @pytest.fixture(autouse=True)
 def every_turn_polls(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(config, "DISK_LOOK_S", 0)
-
-
-@contextmanager
-def opened(name: str, path: Path) -> Iterator:
-    if name == "rocksdb":
-        pytest.importorskip("rocksdict")
-    with closing(open_engine(name, path, "n1", "fsync", Settings(memtable_bytes=0))) as engine:
-        write(engine, 1)
-        yield engine
-
-
-def write(engine, turn: int) -> None:
-    engine.submit(turn, {b"key": held(b"%d" % turn)})
-    settle(engine, turn)
-
-
-def delete(path: Path) -> None:
-    (shutil.rmtree if path.is_dir() else Path.unlink)(path)
-
-
-def move(path: Path) -> Path:
-    return path.rename(path.with_name("moved"))
-
-
-def replace(path: Path) -> None:
-    copy = shutil.copytree if path.is_dir() else shutil.copy
-    copy(move(path), path)
 
 
 @pytest.mark.parametrize("harm", [delete, move, replace])

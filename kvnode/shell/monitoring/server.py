@@ -20,7 +20,7 @@ from socketserver import ThreadingTCPServer
 from typing import Any
 
 from kvnode import config
-from kvnode.shell.descriptors import is_shortage
+from kvnode.shell.descriptors import is_shortage, wait_for_files
 from kvnode.shell.monitoring.metrics import CONTENT_TYPE, exposition
 from kvnode.shell.monitoring.monitor import Monitor
 
@@ -68,7 +68,7 @@ class MetricsServer(ThreadingTCPServer):
             return super().get_request()
         except OSError as error:
             if is_shortage(error):
-                time.sleep(config.ACCEPT_PAUSE_MS / 1000)
+                wait_for_files()
             raise
 
     def process_request(self, request: Any, client_address: Any) -> None:

@@ -74,8 +74,7 @@ class Rebuild(Thread):
         """Build the table, as soon as there is room."""
         while not self._stopping.is_set():
             try:
-                if self._stop_writer():
-                    wait_for_files()
+                if self._stop_writer() and wait_for_files(self._stopping):
                     self.build()
                     self.failure = ""
                     return

@@ -22,7 +22,7 @@ from kvnode.core.values.due import DueTime, record_due, register_due
 from kvnode.core.values.hashtree import leaf_of
 from kvnode.core.values.store import GONE
 from kvnode.core.values.versions import Held
-from kvnode.shell.descriptors import can_open_files, wait_for_files
+from kvnode.shell.descriptors import wait_for_files
 from kvnode.shell.disk.format import (
     Damaged,
     encode_fact,
@@ -72,10 +72,7 @@ class RocksFlusher(FlushThread):
             released = self._space.release(lacking, for_log=False)
             if self.stopping.wait(0 if released else config.FULL_RETRY_S):
                 return False
-        while not can_open_files():
-            if self.stopping.wait(config.FULL_RETRY_S):
-                return False
-        return True
+        return wait_for_files(self.stopping)
 
     def _write(self, job: Flush) -> None:
         if not self._wait_for_room(job):
@@ -105,7 +102,7 @@ class RocksFlusher(FlushThread):
             while not self._database.write(batch):
                 Event().wait(config.ROCKS_STALL_S)
             rest()
-        wait_for_files()
+        wait_for_files(self.stopping)
         self._database.sync()
         return True
 
@@ -117,7 +114,7 @@ class RocksFlusher(FlushThread):
         self._apply(
             [*batch, (FACT + name.encode(), encode_fact(name, value) if value else None)], marks
         )
-        wait_for_files()
+        wait_for_files(self.stopping)
         self._database.sync()
 
     def _copy(self, job: Flush) -> bool:
