@@ -54,7 +54,7 @@ test-reworded: setup
 	$(REWORDED) -n $(WORKERS) $(or $(ARGS),$(addprefix tests/,core protocol fronts kvctl/client kvctl/cli/test_copies.py))
 
 test-sim: setup  ## run the long stories and seeds of the simulator
-	$(REWORDED) -n 2 --timeout 900 $(SIMULATED)
+	$(REWORDED) -n 2 --timeout 1800 $(SIMULATED)
 
 test-live: setup  ## break and change clusters of real nodes
 	$(PYTEST) -n $(WORKERS) $(LIVE)

@@ -10,7 +10,9 @@ import gc
 import json
 import os
 import signal
+from collections import Counter
 from collections.abc import Iterator
+from itertools import chain
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -208,6 +210,18 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 def pytest_collection_finish() -> None:
     """Modules and tests live to the end, so the garbage collector need not look at them again."""
     gc.freeze()
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """In CI, name the files that took longest."""
+    if not os.environ.get("CI"):
+        return
+    seconds: Counter[str] = Counter()
+    for report in chain.from_iterable(terminalreporter.stats.values()):
+        if isinstance(report, pytest.TestReport):
+            seconds[report.nodeid.partition("::")[0]] += report.duration
+    for path, took in seconds.most_common(10):
+        terminalreporter.write_line(f"{took:6.0f} s  {path}")
 
 
 def pytest_sessionfinish() -> None:

@@ -132,6 +132,11 @@ class Desk:
         self.connection.end()
         self._begins_until = wall + config.STOP_PIPELINE_MS
 
+    @property
+    def awaits_answer(self) -> bool:
+        """Whether the node has been asked anything that it has not answered."""
+        return bool(self._asked)
+
     def hold(self, messages: list[m.Message]) -> None:
         """These messages of `take` have not reached the node. A later `take` decides on them again."""
         self._held.extendleft(reversed(messages))

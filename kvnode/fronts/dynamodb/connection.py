@@ -81,6 +81,11 @@ class HttpConnection(Guarded):
         return not (self._waiting or self._asked)
 
     @property
+    def has_begun(self) -> bool:
+        """Whether one of them is under way."""
+        return self._asked is not None
+
+    @property
     def unfinished_bytes(self) -> int:
         """The size of the body that is half received."""
         return len(self._body)
@@ -315,6 +320,11 @@ class HttpDesk(Desk):
     """The desk of such a connection: a request is one message already."""
 
     connection: HttpConnection
+
+    @property
+    def awaits_answer(self) -> bool:
+        """Whether a request is under way."""
+        return self.connection.has_begun
 
     def stop(self, wall: WallMillis) -> None:
         """The node stops."""

@@ -6,7 +6,7 @@ Promises: a connection's bytes are counted at its port. Never: reads or writes a
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol
+from typing import Protocol, final
 
 from kvnode import config
 from kvnode.core.metering.counts import PortCounts
@@ -40,6 +40,7 @@ def address_text(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
+@final
 class ProtocolPort:
     """Where clients of one protocol come in."""
 

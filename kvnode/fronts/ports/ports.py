@@ -53,6 +53,15 @@ SHARED = ClientId(MARK + b"0")
 class Ports:
     """All ports of one node, and their connections."""
 
+    __slots__ = (
+        "_asked", "_chunks", "_counted_at", "_crowded", "_dismissed", "_failed_accepts", "_inputs",
+        "_listened_at", "_lone", "_lone_messages", "_memory", "_now", "_number", "_overdue",
+        "_read_ahead_room", "_resting", "_resumed", "_rid", "_rng", "_selected", "_selected_at",
+        "_shares_from", "_sockets", "_stopping", "_tell", "_unaccepted", "_unread", "_unwatched", "_wall",
+        "_withheld", "buffered", "bugs", "clients", "counts", "largest_pair_bytes", "oversized",
+        "paged_keys", "ports", "usage_of", "warnings",
+    )  # fmt: skip
+
     def __init__(self, sockets: Sockets, rng: Random, tell: Tell) -> None:
         self._sockets = sockets
         self._selected: list[tuple[ProtocolPort | PortClient, int]] = []
@@ -410,7 +419,7 @@ class Ports:
             if room < 0:
                 self._selected = ready[ready.index((client, events)) :]
                 break
-            if isinstance(client, ProtocolPort):
+            if type(client) is ProtocolPort:
                 self._accept(client, now)
                 continue
             if events != IN and client.events & OUT:
@@ -487,8 +496,6 @@ class Ports:
         port, connection, client.moved_at = client.port, client.desk.connection, now
         port.received_bytes += len(data)
         client.heard_at = now
-        if connection.idle and not client.backlog:
-            client.progress_at = now
         if self._stopping and data:
             return []  # read all the same, for a client that reads only after it has written
         busy = client.out or client.backlog or client.withheld or connection.lone
@@ -500,14 +507,19 @@ class Ports:
         ):
             connection.receive_alone(data)
             if connection.lone is not None:
+                client.progress_at = now
                 self._rid = rid = self._rid + 1
                 if (message := client.desk.ask_alone(rid, wall)) is not None:
                     self._lone[rid] = client
                     self._lone_messages.append(message)
                     return []
                 connection.enqueue()
+            elif not client.desk.awaits_answer:
+                client.progress_at = now
             client.input_bytes += len(data)
             return self._serve(client, now, wall)
+        if connection.idle and not client.backlog:
+            client.progress_at = now
         if client.backlog or connection.lone or (data and client.behind):
             client.backlog += data
             client.ended = not data
@@ -655,6 +667,7 @@ class Ports:
     def _hear_lone(self, messages: list[Any], now: Millis, wall: WallMillis) -> None:
         """Pack all replies to lone commands, and then send them."""
         replies = []
+        long_ago = now - config.FRONT_TIMEOUT_MS
         for message in messages:
             client = self._lone.pop(message.rid, None)
             if client is None or not (client.events or client.name in self.clients):
@@ -670,7 +683,7 @@ class Ports:
                 replies.append((client, reply))
             if reply is None or client.ended or self._stopping:
                 self._resumed[client] = None
-            if now - client.progress_at >= config.FRONT_TIMEOUT_MS:
+            if client.progress_at <= long_ago:
                 self._overdue.on_progress(client, now)
         for client, reply in replies:
             try:
