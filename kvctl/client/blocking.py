@@ -16,6 +16,7 @@ This file adds the connection, and many keys at once.
 from __future__ import annotations
 
 import copy
+import os
 import time
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
@@ -207,6 +208,10 @@ class Client(Operations, DeprecatedMembers):
             session.start(call)
             pump.finish((call,))
         return call
+
+    def _random_token(self) -> bytes:
+        """Sixteen characters that nobody else draws. A simulated client counts instead."""
+        return os.urandom(8).hex().encode()
 
     def _sleep(self, seconds: float) -> None:
         time.sleep(seconds)

@@ -8,7 +8,6 @@ whole or not at all. Never: keeps more than one reply of a node in memory.
 from __future__ import annotations
 
 import itertools
-import secrets
 import tempfile
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -265,9 +264,9 @@ def read_parts(client: Client, key: bytes, *, one_moment: bool = False) -> PartS
     raise Conflict(text, "pause its writers, or use kvctl backup create").about(key)
 
 
-def _temporary_key(key: bytes) -> bytes:
+def _temporary_key(key: bytes, token: bytes) -> bytes:
     """A new name in the slot of a key: pages stay where their collection was created."""
-    start, slot = b"kvctl-import:%b:" % secrets.token_hex(8).encode(), hash_slot(key)
+    start, slot = b"kvctl-import:%b:" % token, hash_slot(key)
     names = (b"%b%d" % (start, number) for number in itertools.count())
     return next(name for name in names if hash_slot(name) == slot)
 
@@ -278,7 +277,7 @@ class PartWriter:
     def __init__(self, client: Client, key: bytes) -> None:
         self._client = client
         self._key = key
-        self._draft = _temporary_key(key)
+        self._draft = _temporary_key(key, client._random_token())
         self._expires_at = 0
         self._begun = False
 

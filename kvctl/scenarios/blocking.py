@@ -58,5 +58,8 @@ class SimClient(Client):
         self._times = requests.times_of(TIMEOUT_S)
         self._pool = cast(Pool, WaitingPump(world, world.author(name), world.randomness(name), 0))
 
+    def _random_token(self) -> bytes:
+        return b"%016x" % self._world.clients.next_number()
+
     def _sleep(self, seconds: float) -> None:
         self._world.run(1000 * seconds)

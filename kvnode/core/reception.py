@@ -298,3 +298,4 @@ class Reception:
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         assert not any(self._filling), "what a turn has gathered has not left"
+        self._large.check_invariants()

@@ -86,6 +86,10 @@ class LargeValues:
         pool.wait(holder, max(1, size), deadline, partial(self._resume, sender, request, local.now))
         return True
 
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert all(count > 0 for count in self.waiting.values()), "a key is held up by no request"
+
     def _resume(self, sender: Address, request: Get | Put, since: Millis, granted: bool) -> None:
         local = self._local
         self.waiting[sender, request.key] -= 1
