@@ -34,7 +34,8 @@ ENTRIES = {
 
     "nodes": Entry("bench.nodes", "nodes", "Cost by number of nodes", default=True),
     "scale-out": Entry("bench.scaleout", "model", "A model with a core for each node"),
-    "cores": Entry("bench.scale cores", "more_nodes", "Throughput by number of cores", make="bench-scale FOR=cores"),
+    "cores": Entry("bench.scale cores", "more_nodes", "Throughput by number of cores",
+                   make="bench-scale FOR=cores"),
     "simulated": Entry("bench.scale simulated", "more_nodes", "Traffic of up to 1,000 simulated nodes",
                        make="bench-scale FOR=simulated"),
 
