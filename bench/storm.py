@@ -18,7 +18,8 @@ from msgspec.structs import replace
 from kvctl.scenarios.live import LiveGround
 from kvctl.scenarios.machines import Machines, temporary_cluster
 from kvctl.scenarios.running import run_live
-from kvnode.sim.cases.case import KINDS, Case, Load, PlannedFault, PlannedOp, plan
+from kvnode.sim.cases.breaker import FAULTS
+from kvnode.sim.cases.case import Case, Load, PlannedFault, PlannedOp, plan
 from kvnode.sim.cases.report import CaseReport
 from kvnode.sim.world.clock import START, derive
 
@@ -29,7 +30,7 @@ NODES, KEYS, RATE, CLIENTS = 5, 200, 560, 64
 LOAD = Load(
     clients=CLIENTS, keys=KEYS, rate=RATE, gets=18, puts=74, deletes=7, scans=1, timeout_ms=1_000
 )
-STRIKES = tuple(kind for kind in KINDS if kind != "wipe")
+STRIKES = tuple(name for name, kind in FAULTS.items() if kind.profiles)
 AMOUNTS = {
     "delay": (20, 100, 400),
     "drop": (5, 30),

@@ -55,6 +55,8 @@ class Faults:
         self._rng = rng
         self.counters = counters
         """Where the effects of faults are counted."""
+        self.now: Millis = 0
+        """The time of this turn, for effects that depend on it."""
         self._ends: dict[str, Millis] = {}
         self._faults: dict[str, Fault] = {}
         self._note()
@@ -81,7 +83,8 @@ class Faults:
         self._note()
 
     def expire(self, now: Millis) -> list[Fault]:
-        """End the faults whose time has come, and return them."""
+        """A turn begins: end the faults whose time has come, and return them."""
+        self.now = now
         over = [fault for fault in self._faults.values() if self._ends[fault.id] <= now]
         for fault in over:
             self.end(fault)

@@ -217,9 +217,10 @@ def _worse(weather: Weather, fault: PlannedFault) -> Weather:
     field = FAULTS[fault.kind].worsens
     if fault.kind in SHARES:
         return weather._replace(**{field: max(getattr(weather, field), fault.amount)})
-    if weather.delay >= tenths(fault.amount):
+    if getattr(weather, field) >= tenths(fault.amount):
         return weather
-    return weather._replace(delay=tenths(fault.amount), jitter=tenths(fault.jitter))
+    jitter = tenths(fault.jitter) if field == "delay" else weather.jitter
+    return weather._replace(**{field: tenths(fault.amount), "jitter": jitter})
 
 
 class SimulatedFault(NamedTuple):
@@ -230,7 +231,7 @@ class SimulatedFault(NamedTuple):
     holds: Callable[[Breaker, str, list[float]], None] | None = None
     """Sets the state of a node from the amounts of its faults of this kind: none once all are over."""
     worsens: str = ""
-    """The field of a link's `Weather` that it raises while it lasts."""
+    """The field of a link's `Weather` that it raises while it lasts: a share, or a time in tenths."""
     amounts: tuple[int, ...] = ()
     """Those that profiles draw."""
     profiles: tuple[str, ...] = ("rough", "hostile")

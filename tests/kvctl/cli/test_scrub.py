@@ -5,8 +5,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.cli.nodes.damage import _wait
 from kvctl.client.errors import Indeterminate
+from kvctl.operate.damage import _wait
 
 
 @pytest.mark.parametrize(("node", "text"), [("n1", "work goes on"), ("n2", "no answer from n2")])
