@@ -121,7 +121,7 @@ WRONG: dict[str, tuple[Callable[[Any], object], str]] = {
     "one key for many": (lambda kv: kv.get_many("cart:1"), "several keys.*not str"),
     "keys without values": (lambda kv: kv.put_many(["k"]), "a dict of keys and values, not list"),
     "half a step": (lambda kv: kv.incr("n", by=0.5), "by is a whole number"),
-    "a word to count on": (lambda kv: kv.incr("k"), "'k': the value b'v' is not a whole number"),
+    "a word to count on": (lambda kv: kv.incr("k"), f"'k': {causes.NOT_A_NUMBER(value=b'v')}"),
 }
 
 

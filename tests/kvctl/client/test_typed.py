@@ -65,7 +65,9 @@ def test_a_value_of_another_type_is_refused_on_both_ways(node: SmallNode) -> Non
     node.values[b"note"] = b'"buy milk"'
     with Client(node.address) as kv:
         carts = kv.typed(Cart)
-        with pytest.raises(Invalid, match="'note': the value is not of type Cart"):
+        with pytest.raises(
+            Invalid, match=f"'note': {causes.UNDECODABLE_VALUE(type='Cart', problem='')}"
+        ):
             carts.get("note")
         with pytest.raises(Invalid, match="not of type Cart"):
             carts.put("cart:1", 5)  # type: ignore[arg-type]
@@ -78,7 +80,7 @@ def test_text_is_stored_as_it_is() -> None:
     """`kvctl get` shows it without quotes."""
     assert Codec(str).encode("Grüße") == "Grüße".encode()
     assert Codec(str).decode("Grüße".encode()) == "Grüße"
-    with pytest.raises(Invalid, match="not of type str"):
+    with pytest.raises(Invalid, match=str(causes.UNDECODABLE_VALUE(type="str", problem=""))):
         Codec(str).decode(b"\xff")
 
 
