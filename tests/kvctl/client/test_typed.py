@@ -69,7 +69,7 @@ def test_a_value_of_another_type_is_refused_on_both_ways(node: SmallNode) -> Non
             Invalid, match=f"'note': {causes.UNDECODABLE_VALUE(type='Cart', problem='')}"
         ):
             carts.get("note")
-        with pytest.raises(Invalid, match="not of type Cart"):
+        with pytest.raises(Invalid, match=str(causes.UNDECODABLE_VALUE(type="Cart", problem=""))):
             carts.put("cart:1", 5)  # type: ignore[arg-type]
         with pytest.raises(Invalid, match="cannot be stored"):
             kv.typed(Cart).put("cart:1", object())  # type: ignore[arg-type]
