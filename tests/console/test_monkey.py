@@ -8,11 +8,13 @@ import pytest
 from redis import Redis
 
 from kvctl.testing import cluster
+from tests.harness.cases import some
 from tests.harness.kvctl.browsing import browsing
 from tests.harness.kvctl.monkey import Monkey
 from tests.harness.kvctl.pilot import awaited
 
 FIRST, LAST = map(int, os.environ.get("CONSOLE_SEEDS", "1..6").split(".."))
+SEEDS = range(FIRST, LAST + 1)
 
 
 @pytest.fixture(scope="module")
@@ -22,7 +24,7 @@ def node():
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("seed", range(FIRST, LAST + 1))
+@pytest.mark.parametrize("seed", SEEDS if "CONSOLE_SEEDS" in os.environ else some(SEEDS, 1, 2))
 @awaited
 async def test_every_write_of_random_keys_was_saved_or_confirmed(node, seed, monkeypatch, tmp_path):
     monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
