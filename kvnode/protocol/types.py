@@ -202,3 +202,7 @@ def decode_record(blob: bytes) -> Record:
 def time_to_wall(time: Time) -> WallMillis:
     """The wall milliseconds in a hybrid logical time."""
     return time >> 16
+
+
+ALIAS_MARK = "@"
+"""What follows the name in the alias of a sender that is not the node of that name (`topology/speakers.py`)."""

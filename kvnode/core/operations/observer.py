@@ -48,7 +48,7 @@ from kvnode.protocol.redis.pages import BULK_LOAD_PROTOCOL, without_heads
 from kvnode.protocol.refusals import UNREADABLE, state_of
 from kvnode.protocol.requests import HEDGING_PROTOCOL, SIBLING_PUTS_PROTOCOL, Done, ReportDeletion
 from kvnode.protocol.ring import Member, hash_slot
-from kvnode.protocol.types import NO_BALLOT, Address, Millis, NodeId, decode_record
+from kvnode.protocol.types import ALIAS_MARK, NO_BALLOT, Address, Millis, NodeId, decode_record
 
 Vitals = Callable[[], NodeReport]
 """What the shell knows of this process and its disk; the core fills in the rest."""
@@ -181,8 +181,9 @@ class Observer:
         local.outbox.send(client, reply)
 
     def on_report(self, sender: NodeId, ask: Report) -> None:
-        """Tell of ourselves."""
-        self._local.outbox.tell(sender, Reported(ask.rid, self.report(roots=ask.roots)))
+        """Tell of ourselves: also to a node that joins, but not to a removed member or a clone."""
+        if ALIAS_MARK not in sender:
+            self._local.outbox.tell(sender, Reported(ask.rid, self.report(roots=ask.roots)))
 
     def report(self, *, roots: bool = False) -> NodeReport:
         """This node's own report."""

@@ -27,7 +27,7 @@ from kvnode.protocol.codec import (
 )
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.topology import AskRing, ClaimRefused, Founder, RingTold
-from kvnode.protocol.types import NodeId
+from kvnode.protocol.types import ALIAS_MARK, NodeId
 
 TO_CALLERS = frozenset({AskRing, RingTold, ClaimRefused, Founder})
 """What may be said to a node on the connection that it has dialled. That is the only way to an alias."""
@@ -35,7 +35,7 @@ TO_CALLERS = frozenset({AskRing, RingTold, ClaimRefused, Founder})
 
 def name_of(sender: str) -> NodeId:
     """The name that a sender claims, whether it is an alias or not."""
-    return NodeId(sender.partition("@")[0])
+    return NodeId(sender.partition(ALIAS_MARK)[0])
 
 
 def place_of(address: str) -> int:
@@ -105,4 +105,4 @@ class Speakers:
             and self._places.get(name, greeting.place) == greeting.place
         ):
             return name
-        return NodeId(f"{name}@{greeting.place:08x}")
+        return NodeId(f"{name}{ALIAS_MARK}{greeting.place:08x}")

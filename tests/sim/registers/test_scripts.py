@@ -87,7 +87,8 @@ def test_a_slow_script_loses_its_lock_and_is_run_again() -> None:
 
 
 @pytest.mark.parametrize("start_ms", [700, 1_500, 2_500])
-def test_no_lock_is_held_while_a_lua_process_starts(start_ms) -> None:
+def test_no_lock_is_held_while_a_lua_process_starts(start_ms, locks_only) -> None:
+    """Commits in one round may race and be settled whatever Lua does, so these take locks."""
     world = world_of(3)
     lua = SimLua(world, takes=(start_ms * 10, start_ms * 10))
     clients = ScriptClients(world, Random(1), MOVES, clients=12, calls=24)
