@@ -236,3 +236,11 @@ def test_the_waits_of_a_large_write_for_its_turns_to_be_read_add_up(world, monke
         stall(world, 200, lambda: None)
         world.run(0.5)
     assert value(world) == b"first"
+
+
+def test_a_write_that_was_due_for_the_next_turn_does_not_outlast_a_stall(world):
+    wire, ports = connected(world), world.node("n1").door.ports
+    wire.send([(b"GET", b"other"), (b"SET", b"k", b"late")], lambda _: None, whole=True)
+    world.run_until(lambda: ports.ready)
+    stall(world, LONG_MS, wire.leave)
+    assert value(world) == b"first"
