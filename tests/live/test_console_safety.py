@@ -19,7 +19,6 @@ from kvctl.cli.programs.shell import Lines
 from kvctl.client.errors import Refused
 from kvctl.console.actions import Action, Outcome
 from kvctl.target import named_target
-from tests.harness.cases import many
 from tests.harness.kvctl.commandlines import every_line
 from tests.harness.kvctl.consolefuzz import any_bytes, any_value
 from tests.harness.kvctl.tmux import Tmux
@@ -91,7 +90,7 @@ def test_a_read_only_console_changes_nothing_whichever_command_or_alias_is_typed
 
 
 @pytest.mark.parametrize("seed", [int(os.environ.get("SEED", "1"))])
-def test_random_keys_do_not_end_the_console(here, seed):
+def test_two_thousand_random_keys_do_not_end_the_console(here, seed):
     here.up(3, "-q", "16")
     rng = Random(seed)
     with named_target("local").client(30) as client:
@@ -102,7 +101,7 @@ def test_random_keys_do_not_end_the_console(here, seed):
     async def press_all():
         async with app.run_test(size=(120, 36)) as pilot:
             app.exit = lambda *_, **__: None  # the palette and the prompt can quit
-            for number in range(many(400, 2_000)):
+            for number in range(2_000):
                 await pilot.press(rng.choice(KEYS))
                 seen.add(type(app.screen).__name__)
                 if number % 40 == 0:
