@@ -43,3 +43,14 @@ def in_force(fault: Fault, on: Collection[str]) -> bool:
     if fault.kind == PARTITION:
         return all(a in on or b in on for a in fault.nodes for b in fault.peers)
     return set(fault.nodes) <= set(on)
+
+
+def large_loss_id(random_id: str, keys: int) -> str:
+    """The id of a `lose-writes --keys`. It has the size, since events keep only a fault's id and kind."""
+    return f"{random_id}-{keys}"
+
+
+def large_loss_keys(fault_id: str) -> int:
+    """The size in an id of `large_loss_id`; 0 for any other id."""
+    _, _, keys = fault_id.partition("-")
+    return int(keys) if keys.isdecimal() else 0

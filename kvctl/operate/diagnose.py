@@ -19,7 +19,14 @@ from kvctl.client.blocking import Client
 from kvctl.client.errors import KvError
 from kvctl.facts.damage import key_name
 from kvctl.facts.diagnosis.causes import Diagnosis, notes, unseen
-from kvctl.facts.diagnosis.injected import Injection, ended_injections, labelled, with_label
+from kvctl.facts.diagnosis.injected import (
+    MASS_REMOVAL,
+    Injection,
+    ended_injections,
+    labelled,
+    time_of_test_keys,
+    with_label,
+)
 from kvctl.facts.diagnosis.shared import mark_shared
 from kvctl.facts.diagnosis.summaries import suspects, with_details
 from kvctl.facts.evidence import Evidence
@@ -32,7 +39,7 @@ from kvctl.operate.nodefaults import gather
 from kvctl.operate.queues import QueueReader
 from kvctl.output import show, suggest, tally, utc
 from kvnode import config
-from kvnode.protocol.faultkinds import PARTITION
+from kvnode.protocol.faultkinds import LOSE_WRITES, PARTITION
 from kvnode.protocol.faults import Fault
 from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.types import NodeId
@@ -91,6 +98,8 @@ def diagnose(
         injections = [*ended_injections(history), *_process_injections(processes)]
         with suppress(KvError):
             injections += _active_injections(gather(client, history.nodes).faults)
+        with suppress(KvError):
+            injections += _earlier_injections(client, history, found, since_ms)
         found = [labelled(finding, injections, history) for finding in found]
         found = mark_shared(
             found, {show(member.id): member.address.rpartition(":")[0] for member in members}
@@ -129,6 +138,24 @@ def _active_injections(faults: Mapping[NodeId, Sequence[Fault]]) -> list[Injecti
         for node, own in faults.items()
         for fault in own
     ]
+
+
+def _earlier_injections(
+    client: Client, history: ClusterHistory, found: Sequence[Finding], since_ms: int
+) -> list[Injection]:
+    """The faults before this history whose test keys may have expired in it."""
+    removals = [finding for finding in found if finding.rule == MASS_REMOVAL]
+    first_ms = min((time_of_test_keys(f, since_ms)[0] for f in removals), default=since_ms)
+    if first_ms >= since_ms:
+        return []
+    earlier = client.admin.history(
+        first_ms,
+        since_ms + MARGIN_MS,
+        step_s=config.HISTORY_STEPS_S[-1],
+        nodes=list(history.nodes),
+        timeout=TIMEOUT_S,
+    )
+    return [fault for fault in ended_injections(earlier) if fault.kind == LOSE_WRITES]
 
 
 def _process_injections(log: FaultLog | None) -> list[Injection]:

@@ -14,8 +14,8 @@ from msgspec import Struct
 from kvctl.facts.faults import Told, in_force
 from kvctl.facts.health import span
 from kvctl.local import faultlog
-from kvctl.operate.lostwrites import KEYS, TTL_S_MAX, LossPlan
-from kvctl.output import Object, Table, View, show, suggest, utc
+from kvctl.operate.lostwrites import LossPlan
+from kvctl.output import Object, Table, View, show, suggest, tally, utc
 from kvnode.protocol.faultkinds import FAULT_KINDS, PARTITION, AmountUnit
 from kvnode.protocol.faults import Fault
 
@@ -123,17 +123,22 @@ def lost_writes_view(plan: LossPlan, lost: Sequence[bytes]) -> View:
         "partition": plan.partition,
         "db": plan.db,
         "prefix": plan.prefix,
-        "written": KEYS,
+        "written": plan.written,
         "lost": [key.decode() for key in lost],
-        "ttl_s": TTL_S_MAX,
+        "ttl_s": plan.ttl_s,
+        "partitions": len(plan.coordinators),
     }
-    row = (plan.node, plan.partition, KEYS, len(lost), plan.db, plan.prefix)
+    partition = "-" if plan.large else plan.partition
+    row = (plan.node, partition, plan.written, len(lost), plan.db, plan.prefix)
     columns = ("NODE", "PARTITION", "WRITTEN", "LOST", "DB", "PREFIX")
-    brief = (
-        f"{show(plan.node)} missed {len(lost)} of {KEYS:,} new keys in partition {plan.partition}, "
-        "and no node keeps a hint.\n"
-        f"See how Merkle repair finds them: {suggest('kvctl explain --partition {}', plan.partition)}"
-    )
+    if plan.large:
+        missed = f"{tally(len(lost), 'new key')} in {tally(len(plan.coordinators), 'partition')}"
+        advice = "Watch Merkle repair bring them: kvctl dashboard, or kvctl repair status --watch"
+    else:
+        missed = f"{len(lost)} of {plan.written:,} new keys in partition {partition}"
+        command = suggest("kvctl explain --partition {}", partition)
+        advice = f"See how Merkle repair finds them: {command}"
+    brief = f"{show(plan.node)} missed {missed}, and no node keeps a hint.\n{advice}"
     table = Table(columns, (tuple(show(str(cell)) for cell in row),))
     return View("fault.lose-writes", data, table, brief=brief)
 

@@ -37,3 +37,9 @@ FAULT_OVERTAKEN_MS = 50
 
 FAULT_ITEMS_PER_S_MAX = 1_000_000
 """Most items a second that a throttle may admit."""
+
+FAULT_LOST_KEYS_MAX = 200_000
+"""The most test keys that `fault lose-writes --keys` writes. A larger number is refused."""
+
+FAULT_LOST_KEYS_TTL_S = 600
+"""After this time each of those keys expires."""

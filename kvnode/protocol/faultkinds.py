@@ -411,13 +411,13 @@ _ROWS = (
         layer=FaultLayer.NODE,
         target=FaultTarget.NODE,
         ends=FaultEnd.REPAIR,
-        about="Make a node miss a few writes, for Merkle repair to find.",
-        details="This writes 1,000 test keys to one partition. The node misses three, and no hint "
-        "is kept. The keys have a random prefix and expire after 10 to 20 minutes. No other key is "
-        "touched.",
-        question="Write test keys that expire, and make {0} miss a few of them without a hint.",
-        result="{0} was made to miss a few writes; see Merkle repair",
-        examples=("n2", "n2 --dry-run"),
+        about="Make a node miss writes, for Merkle repair to find.",
+        details="This writes 1,000 test keys to one partition, and the node misses three. With "
+        "--keys it misses N test keys across its partitions. No hint is kept. The keys have a "
+        "random prefix and expire after 10 to 20 minutes. No other key is touched.",
+        question="Write test keys that expire, and make {0} miss writes without a hint.",
+        result="{0} was made to miss writes; see Merkle repair",
+        examples=("n2", "n2 --keys 100000", "n2 --dry-run"),
     ),
     FaultKind(
         name=LAG,

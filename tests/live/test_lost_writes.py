@@ -11,7 +11,7 @@ import pytest
 
 from kvctl.cli.keys.values import put
 from kvctl.cli.line.running import Ctl, Shared
-from kvctl.client.errors import Refused
+from kvctl.client.errors import Invalid, Refused
 from kvctl.facts.diagnosis.clients import REMOVED_MIN
 from kvctl.operate import lostwrites, nodefaults
 from kvnode.core.values.hashtree import HashTree, span_of
@@ -64,6 +64,49 @@ def test_only_merkle_repair_brings_the_lost_writes(cluster: Cluster, ctl: Kvctl)
         assert min(last - first for first, last in spans) > 60_000, "no mass removal"
 
 
+def test_a_large_loss_is_spread_over_all_partitions_of_the_node(
+    cluster: Cluster, ctl: Kvctl
+) -> None:
+    """The node lacks every key, each other owner has it, and no hint exists."""
+    assert ctl("repair", "pause").code == 0
+    result = ctl("fault", "lose-writes", "n3", "--keys", "40", "-o", "json").json
+    assert (result["written"], len(set(result["lost"])), result["ttl_s"]) == (40, 40, 600)
+    with cluster.client(ANSWER_S) as client:
+        ring = client.admin.ring()
+        owned = {p for p in range(ring.q) if "n3" in ring.owner_ids(p)}
+        assert {partition_of(key.encode(), ring.q) for key in result["lost"]} == owned
+
+        def lacking() -> list[str]:
+            copies = (r for key in result["lost"] for r in client.admin.explain(key).replicas)
+            return [copy.node for copy in copies if copy.state != "present"]
+
+        assert lacking() == ["n3"] * 40
+        assert hints(client) == 0 and not nodefaults.gather(client).each()
+        assert ctl("repair", "resume").code == 0
+        until(lambda: not lacking(), "repair has brought the keys")
+        items = list(client.scan(prefix=result["prefix"]))
+        assert len(items) == 40 and all(item.siblings[0].expires_at for item in items)
+
+
+def test_a_large_loss_is_bounded_and_needs_room_on_every_owner(
+    cluster: Cluster, ctl: Kvctl, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Both are known before anything is written."""
+    with cluster.client(ANSWER_S) as client:
+        for keys in (0, -1, 200_001):
+            with pytest.raises(Invalid, match="200,000"):
+                lostwrites.plan_loss(client, "n3", keys)
+        with monkeypatch.context() as patch, pytest.raises(Refused, match="has room for"):
+            patch.setattr(lostwrites, "KEY_DISK_BYTES", 2**50)
+            lostwrites.plan_loss(client, "n3", 100)
+        assert ctl("fault", "nearly-full-disk", "n1", "--yes").code == 0
+        until(lambda: not reports(client)["n1"].writable, "n1 is full")
+        with pytest.raises(Refused, match="n1 takes no writes"):
+            lostwrites.plan_loss(client, "n3", 100)
+        nodefaults.heal(client, "", ANSWER_S)
+        until(lambda: reports(client)["n1"].writable, "n1 has room again")
+
+
 def test_nothing_is_written_unless_every_owner_allows_faults(tmp_path: Path) -> None:
     """It is not enough that the named node allows them."""
     with Cluster(tmp_path, 3, "-q", "16") as nodes:
@@ -72,8 +115,9 @@ def test_nothing_is_written_unless_every_owner_allows_faults(tmp_path: Path) -> 
         nodes.start("n1")
         nodes.wait_up()
         with nodes.client(ANSWER_S) as client:
-            with pytest.raises(Refused, match="--allow-faults"):
-                lostwrites.lose_writes(client, lostwrites.plan_loss(client, "n1"))
+            for keys in (None, 100):
+                with pytest.raises(Refused, match="--allow-faults"):
+                    lostwrites.lose_writes(client, lostwrites.plan_loss(client, "n1", keys))
             assert [report.keys for report in reports(client).values()] == [0, 0, 0]
 
 

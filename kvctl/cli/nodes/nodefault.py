@@ -20,7 +20,7 @@ from kvctl.cli.line.command import Ctl, DryRun, Yes
 from kvctl.cli.line.consent import QuorumRisk, agreed
 from kvctl.cli.line.words import Usage, seconds, spelt
 from kvctl.cli.nodes.localcluster import ClusterName, NodeArg
-from kvctl.output import natural_key, suggest
+from kvctl.output import natural_key, suggest, tally
 from kvnode import config
 from kvnode.protocol.faultkinds import PARTITION, FaultKind, FaultTarget
 
@@ -224,14 +224,33 @@ def _check(fault: Fault, for_ms: int, members: list[str]) -> None:
         raise Invalid(problem, suggest("kvctl fault {} --help", fault.kind))
 
 
+LostKeys = Annotated[
+    int | None,
+    typer.Option(
+        "--keys",
+        metavar="N",
+        show_default=False,
+        help=f"Miss N keys across the node's partitions, at most {config.FAULT_LOST_KEYS_MAX:,}.",
+    ),
+]
+
+
 def lose_writes(
-    ctl: Ctl, node: NodeArg, yes: Yes = False, dry_run: DryRun = False, name: ClusterName = None
+    ctl: Ctl,
+    node: NodeArg,
+    keys: LostKeys = None,
+    yes: Yes = False,
+    dry_run: DryRun = False,
+    name: ClusterName = None,
 ) -> None:
     from kvctl.operate import lostwrites
     from kvctl.render.faults import lost_writes_view
 
     client = client_of(ctl, name)
-    plan = lostwrites.plan_loss(client, node)
+    plan = lostwrites.plan_loss(client, node, keys)
     what = f"write {lostwrites.KEYS:,} test keys, of which {node} misses {lostwrites.LOST_KEYS}"
+    if keys is not None:
+        partitions = tally(len(plan.coordinators), "partition")
+        what = f"write {tally(keys, 'test key')} to {partitions}, and {node} misses all of them"
     if agreed(ctl, "fault.lose-writes", what, (), yes=yes, dry_run=dry_run):
         ctl.show(lost_writes_view(plan, lostwrites.lose_writes(client, plan)))

@@ -1,7 +1,7 @@
 """Labels the findings that an injected fault explains. The rules themselves never see faults.
 
 Promises: a finding is labelled only if faults of a fitting kind were in force on its nodes from its
-beginning to its end. Never: drops a finding.
+beginning to its end, or if it is the expiry of their test keys. Never: drops a finding.
 """
 
 from __future__ import annotations
@@ -14,10 +14,12 @@ from msgspec.structs import replace
 from kvctl.client.admin.history import ClusterHistory
 from kvctl.facts.diagnosis.timeline import EPISODE_GAP_MS
 from kvctl.facts.evidence import Evidence
+from kvctl.facts.faults import large_loss_keys
 from kvctl.facts.rules import Finding
 from kvctl.output import show, suggest
+from kvnode import config
 from kvnode.protocol import events
-from kvnode.protocol.faultkinds import FAULT_KINDS
+from kvnode.protocol.faultkinds import FAULT_KINDS, LOSE_WRITES
 
 SLACK_MS = 6_000
 """Nodes notice a fault, and its end, so much later."""
@@ -27,6 +29,11 @@ ABOUT_STARTS = ("restart loop", "crash")
 """These findings are about starts of a node, each of which needs a fault before it."""
 ONE_NODE_SUFFICES = ("bad link", "failed check")
 """These findings also name the peers of the node that has the fault."""
+MASS_REMOVAL = "mass removal"
+SWEEP_MS = 120_000
+"""A node may remove an expired key so much later."""
+OTHER_REMOVALS_SHARE = 0.1
+"""So many more keys than the test keys may go at the same time."""
 
 
 class Injection(Struct, frozen=True, kw_only=True):
@@ -67,6 +74,8 @@ def ended_injections(history: ClusterHistory) -> list[Injection]:
 
 def labelled(finding: Finding, injections: Sequence[Injection], history: ClusterHistory) -> Finding:
     """The finding, with its label and with advice to heal if these faults explain it."""
+    if finding.rule == MASS_REMOVAL:
+        return with_label(finding, _expiring(finding, injections, history))
     named = finding.rule, finding.variant
     causes = [name for name, kind in FAULT_KINDS.items() if named in kind.explains]
     by_node = []
@@ -98,6 +107,45 @@ def with_label(finding: Finding, faults: Sequence[Injection]) -> Finding:
         evidence=(*finding.evidence, Evidence(f"it was injected: {', '.join(names.values())}")),
         next=advice,
     )
+
+
+def time_of_test_keys(removal: Finding, now_ms: int) -> tuple[int, int]:
+    """When test keys would have been written, if this mass removal is their expiry."""
+    ttl_ms = 1_000 * config.FAULT_LOST_KEYS_TTL_S
+    began_ms = (removal.began_ms or 0) - ttl_ms - SWEEP_MS
+    return began_ms, (removal.ended_ms or now_ms) - ttl_ms + SLACK_MS
+
+
+def _expiring(
+    removal: Finding, injections: Iterable[Injection], history: ClusterHistory
+) -> list[Injection]:
+    """The large losses whose test keys expired then. Empty unless they account for the removal."""
+    now_ms = max(node.wall_ms for node in history.nodes.values())
+    first_ms, last_ms = time_of_test_keys(removal, now_ms)
+    losses = {
+        fault.id: fault
+        for fault in injections
+        if fault.kind == LOSE_WRITES
+        and large_loss_keys(fault.id)
+        and fault.since_ms <= last_ms
+        and (fault.until_ms or now_ms) >= first_ms
+    }
+    began_ms, ended_ms = removal.began_ms or 0, removal.ended_ms or now_ms
+    by_node = [
+        [
+            sample
+            for sample in kept.samples
+            if began_ms < sample.until_ms and sample.since_ms < ended_ms
+        ]
+        for kept in history.nodes.values()
+    ]
+    removed = max(sum(sample.keys_removed for sample in samples) for samples in by_node)
+    expired = sum(sample.expired for samples in by_node for sample in samples)
+    deleted = sum(sample.deletes for samples in by_node for sample in samples)
+    explained = sum(map(large_loss_keys, losses)) * (1 + OTHER_REMOVALS_SHARE)
+    if removal.subjects or expired <= deleted or removed > explained:
+        return []
+    return list(losses.values())
 
 
 def _strikes_link(fault: Injection, ends: Sequence[str]) -> bool:

@@ -548,6 +548,28 @@ def test_a_finding_is_injected_only_if_kind_nodes_and_time_fit(figures, fault, i
     assert (result.injected == ("x1",)) == ("fault heal" in result.next) == is_injected
 
 
+@pytest.mark.parametrize(
+    ("figures", "fault", "is_injected"),
+    [
+        ({"expired": 3_000}, {}, True),
+        ({"expired": 3_000}, {"id": "x1-1000"}, False),
+        ({"expired": 3_000}, {"id": "x1"}, False),
+        ({"expired": 3_000}, {"since_ms": BEGIN_MS, "until_ms": BEGIN_MS + 5_000}, False),
+        ({"deletes": 3_000}, {}, False),
+    ],
+)
+def test_a_mass_removal_is_injected_only_if_expiring_test_keys_account_for_it(
+    figures, fault, is_injected
+):
+    measured = history(**FALL, **figures)
+    (finding,) = notes(measured)
+    written_ms = BEGIN_MS + 120_000 - 600_000
+    loss = Injection(
+        id="x1-3000", kind="lose-writes", node="n3", since_ms=written_ms, until_ms=written_ms + 900
+    )
+    assert bool(labelled(finding, [replace(loss, **fault)], measured).injected) == is_injected
+
+
 def test_a_fault_that_is_over_is_known_from_the_events():
     measured = history()
     events = [
