@@ -7,22 +7,29 @@ Owners report at slightly different moments, so unequal roots alone prove nothin
 
     the roots of a partition                                    its state
     an owner has reported none                                  unknown
+    it has one owner                                            single
     all equal                                                   equal
     unequal, and a node knows of the difference                 differing
     unequal for `SETTLE_MS`, and hints wait for an owner        differing
     two unequal ones have not changed for `SETTLE_MS`           differing
     unequal otherwise: writes are under way                     as it was; unknown after `VALID_MS`
+
+A root does not say who has more. An owner of a differing partition is known to lack writes if its root
+is still the one that all had last, or if no other owner shares its root and it has lost rows or missed
+writes. Otherwise such an owner is only known to differ.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.ring import Ring
+from kvnode.protocol.types import NodeId
 
-EQUAL, DIFFERING, UNKNOWN = "=", "x", "?"
+EQUAL, DIFFERING, UNKNOWN, SINGLE = "=", "x", "?", "1"
+EMPTY_ROOT = bytes(16)
 SETTLE_MS = 900
 """A write that takes longer to reach an owner counts as a difference."""
 VALID_MS = 30_000
@@ -37,6 +44,15 @@ class Mismatch(NamedTuple):
     """The place of each owner and its root -> when it first reported that root."""
 
 
+class Outliers(NamedTuple):
+    """The owners that stand out in differing partitions."""
+
+    lacking: tuple[NodeId, ...] = ()
+    """Those that are known to lack writes."""
+    differing: tuple[NodeId, ...] = ()
+    """In partitions where none is, those whose root no other owner shares."""
+
+
 class RootComparison:
     """Compares the roots of successive reports."""
 
@@ -45,6 +61,10 @@ class RootComparison:
         self._states: dict[int, tuple[str, int]] = {}
         """Partition -> its state, and when that was last established."""
         self._mismatches: dict[int, Mismatch] = {}
+        self._shared: dict[int, bytes | None] = {}
+        """Partition -> the last root that all its owners had."""
+        self.outliers = Outliers()
+        """As of the last update."""
 
     def update(self, ring: Ring, reports: Sequence[NodeReport | None], now_ms: int) -> str:
         """Take one report for each member, and return a character for each partition."""
@@ -56,18 +76,44 @@ class RootComparison:
         noticed = {each.partition for report in present for each in report.differences}
         owed = {hints.owner for report in present for hints in report.hints}
         states = []
+        unequal: dict[int, list[bytes | None]] = {}
         for partition, owners in enumerate(ring.owners):
             hashes = [roots[owner].get(partition) for owner in owners]
             if None in hashes or len(set(hashes)) == 1:
                 self._mismatches.pop(partition, None)
-                self._states[partition] = UNKNOWN if None in hashes else EQUAL, now_ms
+                state = UNKNOWN if None in hashes else EQUAL if len(owners) > 1 else SINGLE
+                self._states[partition] = state, now_ms
+                if state == EQUAL:
+                    self._shared[partition] = hashes[0]
             else:
                 is_owed = not owed.isdisjoint(ring.owner_ids(partition))
                 if self._persists(partition, hashes, now_ms, is_owed) or partition in noticed:
                     self._states[partition] = DIFFERING, now_ms
+                    unequal[partition] = hashes
             state, at_ms = self._states.get(partition, (UNKNOWN, now_ms))
             states.append(state if now_ms - at_ms <= VALID_MS else UNKNOWN)
+        self.outliers = self._find_outliers(ring, present, unequal)
         return "".join(states)
+
+    def _find_outliers(
+        self, ring: Ring, reports: Sequence[NodeReport], unequal: Mapping[int, list[bytes | None]]
+    ) -> Outliers:
+        """Judge the partitions that were just found to differ, by the roots of their owners."""
+        damaged = {r.id for r in reports if r.recovering or r.damage.keys or r.damage.rebuilding}
+        owed = {hints.owner for report in reports for hints in report.hints}
+        lacking: set[NodeId] = set()
+        differing: set[NodeId] = set()
+        for partition, hashes in unequal.items():
+            roots = dict(zip(ring.owner_ids(partition), hashes, strict=True))
+            alone = {node for node, root in roots.items() if hashes.count(root) == 1}
+            behind = alone & (damaged | owed)
+            if damaged.isdisjoint(roots):  # else a root may have changed by a loss
+                old = (EMPTY_ROOT, self._shared.get(partition))
+                behind |= {node for node, root in roots.items() if root in old}
+            lacking |= behind
+            if not behind:
+                differing |= alone
+        return Outliers(tuple(sorted(lacking)), tuple(sorted(differing - lacking)))
 
     def _persists(
         self, partition: int, hashes: Sequence[bytes | None], now_ms: int, is_owed: bool
@@ -89,3 +135,4 @@ class RootComparison:
             if not is_same_cluster or old.owner_ids(partition) != ring.owner_ids(partition):
                 self._states.pop(partition, None)
                 self._mismatches.pop(partition, None)
+                self._shared.pop(partition, None)

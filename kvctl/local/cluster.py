@@ -103,6 +103,14 @@ class Cluster:
         key = self.keys.key_file(NODES_IDENTITY) if self.spec.secure else ""
         return Client(",".join(addresses or self.addresses), key=key)
 
+    def reloaded(self) -> Cluster:
+        """This cluster with the nodes that cluster.json has now, if that can be read."""
+        try:
+            spec = msgspec.json.decode((self.path / "cluster.json").read_bytes(), type=ClusterSpec)
+        except (OSError, msgspec.MsgspecError):
+            return self
+        return Cluster(spec, self.path, isolated=self._isolated)
+
     def node(self, name: str) -> NodeSpec:
         """The node of this name. Raises `NoSuchObject`."""
         for node in self.spec.nodes:

@@ -593,4 +593,7 @@ CONSOLE_COMMAND_FAILED = _declare(
 )
 CONSOLE_LOAD_STOPPED = _declare("console_load_stopped", "command", INFO, "stopped: {command}")
 CONSOLE_WRITE = _declare("console_write", "command", INFO, "{outcome}")
+CONSOLE_NEW_CLUSTER = _declare(
+    "console_new_cluster", "command", INFO, "a new cluster of {nodes:node} answers here"
+)
 DEMO_STEP = _declare("demo_step", "story", INFO, "{narration}")

@@ -5,12 +5,16 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from kvctl.console.model.progress import convergence_after
+from kvctl.console.model.view import advance
 from kvctl.console.text import healing
 from kvctl.console.widgets.tones import line_width, text_of
 from kvctl.facts.handoff import RESULT_MS, Handoff, handoffs_after
-from kvctl.facts.roots import DIFFERING, EQUAL, UNKNOWN, VALID_MS, RootComparison
+from kvctl.facts.roots import DIFFERING, EMPTY_ROOT, EQUAL, UNKNOWN, VALID_MS, RootComparison
+from kvnode.core.values.hashtree import NOTHING
+from kvnode.protocol.events import CONSOLE_NEW_CLUSTER, type_of
 from kvnode.protocol.reports import HintsFor, RootHash
-from tests.harness.kvctl.pilot import CALM, view_of
+from tests.harness.kvctl.pilot import CALM, DRAINING, view_of
 from tests.harness.kvctl.reports import report
 
 
@@ -50,6 +54,62 @@ def states_of(polls, every_ms=1_000, *, owed=False, new_owners_at=None):
 )
 def test_a_partition_is_equal_differing_or_unknown(polls, options, states):
     assert states_of(polls.split(), **options) == states
+
+
+@pytest.mark.parametrize(
+    ("polls", "recovering", "lacking", "differing"),
+    [
+        pytest.param("aaa bba bba", None, [2], [], id="one has missed a write"),
+        pytest.param("aaa aab aab", None, [0, 1], [], id="one has a write more"),
+        pytest.param("aaa aab aab", 2, [2], [], id="one has lost rows"),
+        pytest.param("bba bba", None, [], [2], id="it differed before the first poll"),
+        pytest.param("bb0 bb0", None, [2], [], id="one is empty"),
+        pytest.param("aaa bbc bbc", None, [], [2], id="all have changed"),
+    ],
+)
+def test_an_owner_lacks_keys_only_if_its_root_shows_that(polls, recovering, lacking, differing):
+    assert EMPTY_ROOT == NOTHING
+    ring, comparison = view_of(CALM).ring, RootComparison()
+    names = ring.owner_ids(0)
+    for number, roots in enumerate(polls.split()):
+        reports = [None] * len(ring.members)
+        for place, root in enumerate(roots):
+            reports[ring.owners[0][place]] = report(
+                names[place],
+                roots=(RootHash(0, NOTHING if root == "0" else root.encode()),),
+                recovering=int(place == recovering),
+            )
+        comparison.update(ring, reports, number * 1_000)
+    expected = [tuple(sorted(names[place] for place in each)) for each in (lacking, differing)]
+    assert list(comparison.outliers) == expected
+
+
+@pytest.mark.parametrize(
+    ("polls", "blocked", "left_ms"),
+    [
+        pytest.param("xxxx xxx= xx==", 0, 2_000, id="steady"),
+        pytest.param("xxxx xxxx xxxx xxx=", 0, 3_000, id="the wait before it does not count"),
+        pytest.param("xxxx xxxx", 0, None, id="not begun"),
+        pytest.param("xxxx xx??", 0, None, id="an owner falls silent"),
+        pytest.param("xx== =xxx", 0, None, id="it grows"),
+        pytest.param("xxxx xxx= xxx= xxx= xx==", 4, 2_000, id="after a pause"),
+    ],
+)
+def test_the_time_left_follows_the_partitions_that_became_equal(polls, blocked, left_ms):
+    repair = None
+    for number, states in enumerate(polls.split()):
+        repair = convergence_after(repair, states, 10, number * 1_000, is_blocked=number < blocked)
+    assert (repair.left_ms, repair.keys) == (left_ms, 10 * len(polls.split()))
+
+
+def test_nothing_of_a_cluster_stays_when_another_takes_its_place():
+    old = view_of(DRAINING)
+    assert old.handoffs and old.windows and len(old.events) > 1
+    calm = view_of(CALM)
+    ring = replace(calm.ring, cluster_id=calm.ring.cluster_id + 1)
+    new = advance(old, replace(calm.sample, events=()), ring)
+    assert (new.handoffs, new.windows, len(new.points)) == ((), (), 1)
+    assert [type_of(event) for event in new.events] == [CONSOLE_NEW_CLUSTER]
 
 
 def holder(count, delivered=0, boot=1):

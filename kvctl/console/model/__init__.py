@@ -8,6 +8,7 @@ rates.py       rates per second between two reports of a node
 history.py     the nodes' stored samples as the points of plots
 diagnoser.py   runs the diagnosis beside the polls
 progress.py    how far the repair has come, and how long it will take
+repairend.py   who lacks keys, and when the repair ends
 troubles.py    what is wrong, why, and when it ends
 feeds.py       where views come from: a running cluster or a recording
 recording.py   writes samples to a file and reads them back

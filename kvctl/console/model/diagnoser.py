@@ -51,8 +51,14 @@ class Diagnoser:
                 run.join(FIRST_WAIT_S)
         return self._results.pop() if self._results else None
 
+    def start_over(self) -> None:
+        """Drop what was found, and what a run under way finds: it is of another cluster."""
+        self._results = deque(maxlen=1)
+        if self._due != math.inf:
+            self._due = time.monotonic()
+
     def _run(self, silent: Sequence[str]) -> None:
-        began = time.thread_time()
+        began, results = time.thread_time(), self._results
         try:
             # The poll itself reports a cluster that cannot be reached.
             with suppress(KvError), self._target.client() as client:
@@ -61,7 +67,7 @@ class Diagnoser:
                 notes = [
                     _with_few_series(note) for note in without_repeats(found.notes)[:NOTES_MAX]
                 ]
-                self._results.append(replace(found, notes=notes))
+                results.append(replace(found, notes=notes))
         finally:
             pause_s = (time.thread_time() - began) / CPU_SHARE
             self._due = time.monotonic() + min(max(PAUSE_S, pause_s), PAUSE_S_MAX)

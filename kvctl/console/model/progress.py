@@ -1,7 +1,10 @@
 """How far the repair of the whole cluster has come, and how long it will take. Pure functions.
 
-Promises: the share is measured against the most work that was pending since there was none. Never: a
-remaining time while the work does not shrink.
+Promises: a partition counts as repaired only once its roots are equal. Never: a remaining time while
+the work does not shrink.
+
+`Convergence` follows the partitions that differ, whatever makes them equal: exchanges, hints or a
+refill. `RepairProgress` follows exchanges that wait while none differs, as after `kvctl repair run`.
 """
 
 from __future__ import annotations
@@ -9,12 +12,87 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from msgspec import Struct
+from msgspec.structs import replace
+
+from kvctl.facts.handoff import RESULT_MS
+from kvctl.facts.roots import DIFFERING, UNKNOWN
 from kvnode.protocol.reports import NodeReport
 
 ROUTINE = 4
 """So many exchanges of a node may wait because of its round in the background. They are no work."""
 RATE_POINTS = 6
 """The number of samples over which the speed is measured."""
+GAP_MS = 3_000
+"""Differences that are found so soon after the last ones were repaired belong to the same repair."""
+SPEED_MS, SPEED_PARTITIONS = 5_000, 8
+"""The speed is that of the shortest recent stretch that is so long, and has repaired so many."""
+READINGS_MAX = 600
+
+
+class Reading(NamedTuple):
+    """The partitions that were repaired by a time, and those that were left."""
+
+    at_ms: int
+    done: int
+    left: int
+
+
+class Convergence(Struct, frozen=True, kw_only=True):
+    """The repair of the partitions that have differed since all were equal."""
+
+    since_ms: int
+    pending: frozenset[int] = frozenset()
+    """The partitions that differ, or did when their owners last answered."""
+    done: int = 0
+    keys: int = 0
+    """The keys that exchanges have repaired."""
+    readings: tuple[Reading, ...] = ()
+    """From the last sample before it began to move, or to move again."""
+    ended_ms: int | None = None
+
+    @property
+    def left_ms(self) -> int | None:
+        """The time for the pending partitions at the recent speed; None while they do not shrink."""
+        if len(self.readings) < 2:
+            return None
+        now = self.readings[-1]
+        for then in reversed(self.readings):
+            if now.at_ms - then.at_ms >= SPEED_MS and now.done - then.done >= SPEED_PARTITIONS:
+                break
+        if now.left >= max(each.left for each in self.readings if each.at_ms >= then.at_ms):
+            return None
+        return now.left * (now.at_ms - then.at_ms) // (now.done - then.done)
+
+
+def convergence_after(
+    last: Convergence | None, states: str, keys: int, now_ms: int, *, is_blocked: bool
+) -> Convergence | None:
+    """Advance a repair by the states of all partitions, and the keys repaired since the last sample.
+    `is_blocked`: it is paused, or its owners cannot reach each other.
+    """
+    pending = {partition for partition, state in enumerate(states) if state == DIFFERING}
+    if last is not None and last.ended_ms is not None:
+        if not (pending or keys):
+            return last if now_ms - last.ended_ms < RESULT_MS else None
+        if now_ms - last.ended_ms > GAP_MS:
+            last = None
+    if last is None:
+        if not (pending or keys):
+            return None
+        last = Convergence(since_ms=now_ms)
+    pending |= {p for p in last.pending if states[p : p + 1] == UNKNOWN}
+    done = last.done + len(last.pending - pending)
+    is_moving = not is_blocked and bool(last.readings) and done > last.readings[0].done
+    readings = last.readings[-READINGS_MAX:] if is_moving else ()
+    return replace(
+        last,
+        pending=frozenset(pending),
+        done=done,
+        keys=last.keys + keys,
+        readings=(*readings, Reading(now_ms, done, len(pending))),
+        ended_ms=None if pending else now_ms,
+    )
 
 
 class RepairProgress(NamedTuple):

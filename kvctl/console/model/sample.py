@@ -10,6 +10,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from kvctl.facts.diagnosis.causes import Diagnosis
+from kvctl.facts.roots import Outliers
 from kvctl.facts.rules import Finding
 from kvctl.render.faults import Listed
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
@@ -63,6 +64,8 @@ class Sample(Struct, frozen=True, kw_only=True):
     """Set if one has ended since the last poll."""
     partition_states: str = ""
     """A state of `kvctl.facts.roots` for each partition; empty if no roots were compared."""
+    outliers: Outliers = Outliers()
+    """Who stands out in the differing partitions."""
 
 
 def nonsense(answer: ClusterReport) -> str:

@@ -171,6 +171,7 @@ class Poller:
             asked=answer.asked,
             reports=tuple(report and _without_roots(report) for report in in_order),
             partition_states=self._compare_roots(answer.ring, in_order, reported_ms),
+            outliers=self._roots.outliers,
             direct=tuple(node for node in self._silent if node in reports),
             events=events,
             traces=traces,
@@ -185,7 +186,7 @@ class Poller:
 
     def _compare_roots(self, ring: Ring, reports: Sequence[NodeReport | None], now_ms: int) -> str:
         """The states of the partitions. Between comparisons they hold while the same nodes answer."""
-        answering = ring.epoch, [report and report.boot for report in reports]
+        answering = ring.cluster_id, ring.epoch, [report and report.boot for report in reports]
         if self._wants_roots:
             self._compared = answering, self._roots.update(ring, reports, now_ms)
             self._polls_until_roots = ring.q // PARTITIONS_A_POLL
@@ -246,6 +247,8 @@ class Poller:
     def _connected(self) -> Client:
         if self._client is None:
             key = self._target.key_file() if self._target else None
+            if self._cluster is not None and self._ring is not None:
+                self._addresses = list(dict.fromkeys((*self._addresses, *self._cluster.addresses)))
             self._client = Client(",".join(self._addresses[:ADDRESSES_MAX]), REQUEST_S, key=key)
         return self._client
 
@@ -294,12 +297,22 @@ class Poller:
 
     def _learn(self, ring: Ring) -> None:
         """Remember the addresses of all members, in case the known ones disappear."""
-        if self._ring is not None and self._ring.epoch == ring.epoch:
+        if ring == self._ring:
             return
+        if self._ring is not None and self._ring.cluster_id != ring.cluster_id:
+            self._forget_cluster()
         self._ring = ring
         self._addresses = list(
             dict.fromkeys((*(member.address for member in ring.members), *self._addresses))
         )
+
+    def _forget_cluster(self) -> None:
+        """Another cluster answers at these addresses. Its nodes may have the same names."""
+        self._told, self._acted = {}, []
+        self._scanned, self._scan_due = (), 0.0
+        self._polls_until_roots, self._compared = 0, (None, "")
+        if self._diagnoser is not None:
+            self._diagnoser.start_over()
 
     def _avoid(self, node: NodeId) -> None:
         """Ask this node last from now on."""
@@ -314,9 +327,9 @@ class Poller:
         from kvctl.local import processes
         from kvctl.render.faults import of_process
 
-        cluster = self._cluster
-        if cluster is None:
+        if self._cluster is None:
             return (), ()
+        cluster = self._cluster = self._cluster.reloaded()
         found = []
         for node in cluster.spec.nodes:
             process = cluster.process(node.name)

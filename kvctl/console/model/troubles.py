@@ -17,12 +17,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvctl.console.model.history import clock_offset_ms
+from kvctl.console.model.repairend import repair_end
 from kvctl.console.model.sample import GONE, HELD, cluster_report
 from kvctl.console.model.view import ClusterView, NodeRow, fault_name, node_list
 from kvctl.facts.differences import known
 from kvctl.facts.health import DOWN, SUSPECT, Held, span
 from kvctl.facts.ordernotes import order_notes
 from kvctl.facts.quorums import Quorums, side_text
+from kvctl.facts.roots import DIFFERING
 from kvctl.facts.rules import FAIL, OK, Finding, findings
 from kvctl.output import natural_key
 from kvctl.render.faults import Listed
@@ -162,6 +164,8 @@ def _rows_of(finding: Finding, view: ClusterView, now_ms: int) -> list[Trouble]:
         rows += _hints(view)
     elif finding.rule == "needs repair" and (first := next(known(_current_reports(view)), None)):
         finding, heals = replace(finding, detail=first.text), first.ends
+        if DIFFERING in view.partition_states and not view.is_repair_paused:
+            heals = repair_end(view)
     if not rows:
         rows = [
             Trouble(

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 import msgspec
 from msgspec import Struct
 
-from kvctl.console.model.progress import exchanges_left
+from kvctl.console.model.progress import Convergence, convergence_after, exchanges_left
 from kvctl.console.model.rates import LastReport, Rates, percentiles, rates_of, total
 from kvctl.console.model.sample import NodeProcess, Sample, cluster_report
 from kvctl.facts.diagnosis.causes import Diagnosis
@@ -24,11 +24,12 @@ from kvctl.facts.handoff import Handoff, handoffs_after
 from kvctl.facts.happenings import identity
 from kvctl.facts.health import DOWN, UP, Held, held, sights
 from kvctl.facts.quorums import Quorums, quorums_of
-from kvctl.facts.roots import DIFFERING, EQUAL, UNKNOWN
+from kvctl.facts.roots import DIFFERING, EQUAL, SINGLE, UNKNOWN
 from kvctl.facts.shape import settled
 from kvctl.output import natural_key, show
 from kvctl.render.faults import Listed, of_nodes
 from kvctl.render.merkle import keys_covered
+from kvnode.protocol.events import CONSOLE_NEW_CLUSTER
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.requests import Event
 from kvnode.protocol.ring import Move, Ring
@@ -42,6 +43,7 @@ LARGE = 32
 EVENTS_MAX = 2_000
 WINDOWS_MAX = 200
 TRACES_MAX = 100
+STATES = frozenset((EQUAL, DIFFERING, UNKNOWN, SINGLE))
 SINCE_MS_MAX = 3_600_000
 """A fault that claims an older start, or one in the future, starts when it was first seen."""
 
@@ -180,13 +182,20 @@ class ClusterView(Struct, frozen=True, kw_only=True):
     diagnosis: Diagnosis | None = None
     """The latest one."""
     handoffs: tuple[Handoff, ...] = ()
+    convergence: Convergence | None = None
+    """The repair that is under way, or that has ended in the last minute."""
 
     @property
     def partition_states(self) -> str:
-        """Whether each partition is equal, differing or unknown, as one character."""
+        """Whether each partition is equal, differing, unknown or single, as one character."""
         states, partitions = self.sample.partition_states, self.ring.q if self.ring else 0
-        is_valid = len(states) == partitions and set(states) <= {EQUAL, DIFFERING, UNKNOWN}
+        is_valid = len(states) == partitions and set(states) <= STATES
         return states if is_valid else UNKNOWN * partitions
+
+    @property
+    def is_repair_paused(self) -> bool:
+        """Whether a node that answers begins no exchanges."""
+        return any(r is not None and r.repair and r.repair.paused for r in self.sample.reports)
 
     @property
     def problem(self) -> str:
@@ -224,6 +233,8 @@ def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView
     """Make the view after one more sample. `ring` is the sample's ring, or None to keep the last
     one.
     """
+    if ring is not None and view.ring is not None and ring.cluster_id != view.ring.cluster_id:
+        view = _new_cluster(ring, sample.at_ms)
     ring = ring or view.ring
     events = _joined(view.events, sample.events)
     if ring is None or sample.problem or len(sample.reports) != len(ring.members):
@@ -250,7 +261,7 @@ def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView
     point = msgspec.structs.replace(point, repaired=_keys_repaired(earlier, sample))
     current = {row.id: row.current for row in rows}
     most = POINTS_MAX if len(rows) <= LARGE else POINTS_MAX_LARGE
-    return ClusterView(
+    after = ClusterView(
         at_ms=sample.at_ms,
         seen_ms=sample.at_ms if sample.asked else view.seen_ms,
         sample=sample,
@@ -268,6 +279,20 @@ def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView
         diagnosis=sample.diagnosis or view.diagnosis,
         handoffs=handoffs_after(view.handoffs, earlier, current, sample.at_ms),
     )
+    convergence = convergence_after(
+        view.convergence,
+        after.partition_states,
+        point.repaired,
+        sample.at_ms,
+        is_blocked=after.is_repair_paused or quorums.split,
+    )
+    return msgspec.structs.replace(after, convergence=convergence)
+
+
+def _new_cluster(ring: Ring, at_ms: int) -> ClusterView:
+    """The view that follows one of another cluster: it keeps nothing, and says why."""
+    occurrence = CONSOLE_NEW_CLUSTER(nodes=len(ring.members))
+    return ClusterView(events=(occurrence.event(0, at_ms, "console"),))
 
 
 def _keys_repaired(earlier: Mapping[NodeId, NodeReport], sample: Sample) -> int:

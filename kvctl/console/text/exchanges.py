@@ -9,9 +9,11 @@ from __future__ import annotations
 from textwrap import wrap
 
 from kvctl.console.model.progress import repair_progress
+from kvctl.console.model.repairend import repair_end
 from kvctl.console.model.view import ClusterView, SeenTrace
 from kvctl.console.text.figures import span
 from kvctl.console.widgets.tones import Line
+from kvctl.facts.roots import DIFFERING
 from kvctl.output import show
 from kvctl.render.merkle import TreePath, cost_text, counted, step_text, tree_lines
 
@@ -35,15 +37,19 @@ def progress_line(view: ClusterView, width: int) -> Line:
     known = [(p.at_ms, p.exchanges_left) for p in view.points if p.exchanges_left is not None]
     progress = repair_progress(known)
     silent = [show(row.id) for row in view.sorted_rows if not row.fresh]
-    paused = any(report.repair is not None and report.repair.paused for report in reports)
-    if progress is None:
+    paused, whole = view.is_repair_paused, view.convergence
+    differing = view.partition_states.count(DIFFERING)
+    if differing and whole is not None:
+        share = whole.done / (whole.done + len(whole.pending))
+        text = f"{share:.0%}  {counted(differing, 'partition')} to go, {repair_end(view)}"
+    elif progress is None:
         share, text = 1.0, "paused" if paused else "no known difference"
     else:
         share = progress.done / (progress.done + progress.left)
         if paused:
             end = "paused"
         elif progress.left_ms is not None:
-            end = f"{span(progress.left_ms + 999)} left"
+            end = f"about {span(progress.left_ms + 999)} left"
         elif silent or view.quorums.split:
             end = f"waits for {','.join(silent[:3]) or 'the split to end'}"
         else:
@@ -52,7 +58,7 @@ def progress_line(view: ClusterView, width: int) -> Line:
     head = " all partitions "
     room = max(8, width - len(head) - max(len(text), 44 if width > 100 else 0) - 3)
     full = int(share * room)
-    tone = "good" if progress is None and not paused else "warn"
+    tone = "good" if progress is None and not (paused or differing) else "warn"
     return ((head, "dim"), ("━" * full, tone), ("─" * (room - full), "faint"), (f"  {text}", tone))
 
 

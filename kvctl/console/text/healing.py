@@ -8,11 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvctl.console.model.view import ClusterView, SeenTrace
+from kvctl.console.model.progress import Convergence
+from kvctl.console.model.repairend import lacking_nodes, repair_end
+from kvctl.console.model.view import ClusterView, SeenTrace, node_list
 from kvctl.console.text.figures import count, span
 from kvctl.console.widgets.tones import Cell, Line, cut_middle, fit, joined, line_width, widest
 from kvctl.facts.handoff import RESULT_MS, Handoff
-from kvctl.facts.roots import DIFFERING, EQUAL, UNKNOWN
+from kvctl.facts.roots import DIFFERING, EQUAL, SINGLE, UNKNOWN
 from kvctl.output import natural_key, show
 from kvctl.render.merkle import counted
 
@@ -23,8 +25,9 @@ MARKS = {
     REPAIRED: ("◆", "accent"),
     DIFFERING: ("×", "bad"),
     UNKNOWN: ("·", "dim"),
+    SINGLE: ("□", "plain"),
 }
-STATE_WORDS = {EQUAL: "equal", DIFFERING: "differing", UNKNOWN: "unknown"}
+STATE_WORDS = {EQUAL: "equal", DIFFERING: "differing", UNKNOWN: "unknown", SINGLE: "with one copy"}
 BAR_CELLS_MIN, BAR_CELLS_MAX = 6, 40
 NAME_CELLS_MAX = 12
 MAP_ROWS_MAX = 4
@@ -81,8 +84,11 @@ def _progress(name: str, handoffs: Sequence[Handoff], width: int) -> Line:
         left.append((f" {count(waiting)} waiting", "warn"))
     if unknown:
         left.append((f" {count(unknown)} unknown", "dim"))
+    if gone := total - delivered - waiting - unknown:
+        left.append((f" {count(gone)} dropped or lost", "bad"))
+    left = [cell for part in left for cell in (",", part)][1:]
     if left and not delivered and not any(handoff.reachable for handoff in handoffs):
-        reason = " (unreachable)" if not unknown else ""
+        reason = " (unreachable)" if waiting and not (unknown or gone) else ""
         return first_fitting([(*head, *left, (reason, "dim")), (*head, *left)], width)
     done = (f" {count(delivered)} of {count(total)} delivered", "good")
     room = width - line_width(head)
@@ -118,15 +124,18 @@ def recent_repairs(view: ClusterView) -> list[SeenTrace]:
 
 
 def repaired_text(view: ClusterView) -> str:
-    """How many keys the exchanges of the last minute have repaired; empty if none."""
+    """How many keys the exchanges of the last minute have repaired. Empty if none, and while the
+    panel has the count of a whole repair.
+    """
+    if DIFFERING in view.partition_states or _large_repair(view):
+        return ""
     keys = sum(point.repaired for point in view.points if view.at_ms - point.at_ms < RESULT_MS)
     return f"{counted(keys, 'key')} repaired in the last minute" if keys else ""
 
 
 def merkle_title(view: ClusterView) -> str:
     """The title, which says if repair is paused."""
-    repairs = [row.current.repair for row in view.rows if row.current is not None]
-    if any(repair is not None and repair.paused for repair in repairs):
+    if view.is_repair_paused:
         return "Merkle repair · paused"
     return f"Merkle repair · {count(view.ring.q)} partitions" if view.ring else "Merkle repair"
 
@@ -148,18 +157,11 @@ def merkle_lines(view: ClusterView, width: int, height: int, advice: Line) -> li
     states, repairs = view.partition_states, recent_repairs(view)
     if not states:
         return [(("unknown: no node answers", "dim"),)]
-    if DIFFERING in states:
-        text = (
-            "repair waits until the split ends"
-            if view.quorums.split
-            else "the roots differ; an exchange will find the keys"
-        )
-        advice = ((text, "dim"),)
-    result = _result(repairs[-1], view.at_ms, width) if repairs else advice
+    result = _summary(view, width) or advice
     counts = [
         (MARKS[state], f"{count(states.count(state))} {word}")
         for state, word in STATE_WORDS.items()
-        if state in states or height > 2
+        if state in states or (height > 2 and SINGLE not in (state, *states))
     ]
     if height <= 2:
         words = [(f" {text}", tone) for (_, tone), text in counts]
@@ -178,6 +180,46 @@ def merkle_lines(view: ClusterView, width: int, height: int, advice: Line) -> li
         legend,
         result,
     ]
+
+
+def _summary(view: ClusterView, width: int) -> Line:
+    """The repair that is under way, or else the last one; empty if there is nothing to tell."""
+    states = view.partition_states
+    if DIFFERING in states:
+        return repair_line(view, width)
+    if whole := _large_repair(view):
+        assert whole.ended_ms is not None
+        keys = (f"repaired {counted(whole.keys, 'key')}", "accent")
+        took = f" in {span(whole.ended_ms - whole.since_ms + 500)}"
+        ago = (f", {span(max(0, view.at_ms - whole.ended_ms))} ago", "dim")
+        return first_fitting([(keys, took, ago), (keys, ago)], width)
+    if repairs := recent_repairs(view):
+        return _result(repairs[-1], view.at_ms, width)
+    if set(states) == {SINGLE}:
+        return (("there is no other copy to compare", "dim"),)
+    return ()
+
+
+def _large_repair(view: ClusterView) -> Convergence | None:
+    """The repair that has just ended, if exchanges have brought keys to several partitions."""
+    whole = view.convergence
+    return whole if whole and whole.ended_ms and whole.keys and whole.done > 1 else None
+
+
+def repair_line(view: ClusterView, width: int) -> Line:
+    """Who lacks keys, how many were repaired, and when the whole repair ends."""
+    lacking = lacking_nodes(view)
+    nodes = lacking or view.sample.outliers.differing
+    verb = ("lacks keys", "lack keys") if lacking else ("differs", "differ")
+    named = [node_list(nodes), f"{len(nodes)} nodes"] if len(nodes) > 1 else [node_list(nodes)]
+    subjects = [f"{name} {verb[len(nodes) > 1]}" for name in named] if nodes else ["roots differ"]
+    keys = view.convergence.keys if view.convergence else 0
+    dot = (" · ", "dim")
+    repaired = (dot, (f"{count(keys)} repaired", "accent"))
+    end = (dot, (repair_end(view), "bright"))
+    middles = (repaired, ()) if keys else ((),)
+    forms = [((who, "bad"), *middle, *end) for middle in middles for who in subjects]
+    return first_fitting(forms, width)
 
 
 def _bar(states: str, width: int) -> Line:

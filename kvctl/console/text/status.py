@@ -90,21 +90,17 @@ def _members(view: ClusterView, ring: Ring, context: str) -> list[Part]:
     states = [row.state for row in view.rows]
     away = "".join(f"{states.count(s)} {s} " for s in (SUSPECT, DOWN) if s in states)
     epochs = {row.current.epoch for row in view.rows if row.current is not None}
-    agreed, sides = len(epochs) <= 1, view.quorums.sides
-    quorum = majority(ring.n)
+    sides, copies = view.quorums.sides, max(map(len, ring.owners))
+    quorum = majority(copies)
+    agreement = {0: "", 1: "agreed "}.get(len(epochs), "NOT AGREED ")
     return [
         Part(1, (f"{context or ring.cluster}  ", "accent")),
         Part(2, f"{tally(len(view.rows), 'node')} "),
         Part(2, (f"{states.count(UP)} up ", "plain" if away else "good")),
         Part(2, (away, "bad" if DOWN in states else "warn")),
         Part(2, (f"{len(sides)} sides " if view.quorums.split else "", "warn")),
-        Part(4, f" N{ring.n} R{quorum} W{quorum} "),
-        Part(
-            3,
-            (f" ring {ring.epoch} agreed ", "plain")
-            if agreed
-            else (f" ring {ring.epoch} NOT AGREED ", "bad"),
-        ),
+        Part(4, f" N{copies} R{quorum} W{quorum} "),
+        Part(3, (f" ring {ring.epoch} {agreement}", "bad" if len(epochs) > 1 else "plain")),
     ]
 
 
@@ -136,6 +132,8 @@ def _figures(view: ClusterView, width: int) -> list[Part]:
     point, points = view.point, view.points
     bars = 12 if width >= WIDE else 8
     hints = [None if each.hints is None else float(each.hints) for each in points]
+    may_be_more = point.hints is not None and not all(row.fresh for row in view.rows)
+    kept = count(point.hints) + ("+?" if may_be_more else "")
     return [
         Part(0, f" ops/s {rate(point.ops_s)} "),
         Part(3, (spark([each.ops_s for each in points], bars), "one")),
@@ -143,9 +141,7 @@ def _figures(view: ClusterView, width: int) -> list[Part]:
         Part(1, f"  p99 {took(point.p99_ms)} "),
         Part(3, (spark([each.p99_ms for each in points], bars), "two")),
         Part(2, (f"  err/s {rate(point.errors_s)}", "warn" if point.errors_s else "plain")),
-        Part(
-            0, (f"  hints {count(point.hints)} {trend(view)}", "warn" if point.hints else "plain")
-        ),
+        Part(0, (f"  hints {kept} {trend(view)}", "warn" if point.hints else "plain")),
         Part(4, (f" {spark(hints, bars)}", "three")),
     ]
 

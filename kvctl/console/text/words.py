@@ -46,6 +46,7 @@ WORDS: Mapping[str, Mapping[str, str]] = {
         "marked": "the node with ▸ in the table and the ring. The keys for faults act on it.",
         "equal": "all owners of a partition had the same Merkle root when they were last compared.",
         "differing": "their roots differ, and not because a write is under way.",
+        "lacks keys": "its copies are behind. A node that only differs may also have more.",
         "unknown": "a node is silent, or constant writes have prevented a comparison for 30 s.",
     },
     "ring": _of("quorum", "arc")

@@ -1,0 +1,64 @@
+"""Who lacks keys while partitions differ, and when their repair ends. Pure functions.
+
+Promises: the overview, its troubles and the screen of Merkle trees give the same time. Never: calls
+a node lacking because it differs: it may be the one that has more.
+"""
+
+from __future__ import annotations
+
+from kvctl.console.model.progress import RATE_POINTS
+from kvctl.console.model.view import ClusterView, node_list
+from kvctl.facts.health import span
+from kvnode.protocol.types import NodeId
+
+NAMES_MAX = 3
+
+
+def lacking_nodes(view: ClusterView) -> list[NodeId]:
+    """The nodes that their roots show to lack keys, and differing ones to which this repair has
+    brought some.
+    """
+    since_ms = view.convergence.since_ms if view.convergence else view.at_ms
+    receivers = {
+        seen.trace.peer if key.way == "sent" else seen.trace.node
+        for seen in view.traces
+        if seen.ended_ms >= since_ms
+        for key in seen.trace.keys
+        if key.way != "register"
+    }
+    outliers = view.sample.outliers
+    return sorted({*outliers.lacking, *receivers.intersection(outliers.differing)})
+
+
+def repair_end(view: ClusterView) -> str:
+    """About how long the whole repair will still take, or what it waits for."""
+    if view.quorums.split:
+        return "waits until the split ends"
+    if silent := _awaited(view):
+        return f"waits for {node_list(silent) if len(silent) <= NAMES_MAX else 'silent nodes'}"
+    by_roots = view.convergence.left_ms if view.convergence else None
+    estimates = [left_ms for left_ms in (by_roots, _hints_left_ms(view)) if left_ms is not None]
+    if estimates:
+        return f"about {span(max(1_000, min(estimates) + 500))} left"
+    return "paused" if view.is_repair_paused else "time unknown yet"
+
+
+def _awaited(view: ClusterView) -> set[NodeId]:
+    """The silent owners of partitions that have differed."""
+    silent = {row.id for row in view.rows if not row.fresh}
+    if not silent or view.ring is None or view.convergence is None:
+        return set()
+    return silent & {node for p in view.convergence.pending for node in view.ring.owner_ids(p)}
+
+
+def _hints_left_ms(view: ClusterView) -> int | None:
+    """The time for all hints, if they go to all nodes that stand out. Hints are delivered in the
+    order of their writes, so that most partitions differ until the last ones arrive.
+    """
+    outliers, owed = view.sample.outliers, {held.hints.owner for held in view.hints}
+    if not owed or not owed.issuperset((*outliers.lacking, *outliers.differing)):
+        return None
+    counts = [(point.hints or 0, point.at_ms) for point in view.points[-RATE_POINTS:]]
+    most, then_ms = max(counts)
+    left, now_ms = counts[-1]
+    return left * (now_ms - then_ms) // (most - left) if most > left else None
