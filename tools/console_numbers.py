@@ -34,7 +34,7 @@ import psutil
 from textual.screen import Screen
 
 from kvctl import Client
-from kvctl.console.app import Console, settle
+from kvctl.console.app import Console
 from kvctl.console.model.feeds import ReplayFeed
 from kvctl.console.model.recording import Recorder, Recording
 from kvctl.console.model.replay import Replay
@@ -42,6 +42,7 @@ from kvctl.console.model.sample import Sample
 from kvctl.console.model.sampler import Poller, Sampler, wall_ms
 from kvctl.console.model.view import ClusterView, advance
 from kvctl.console.page import Page
+from kvctl.console.terminalapp import settle
 from kvctl.console.widgets.table import KeyTable
 from kvctl.facts.health import DOWN, UP
 from kvctl.local import cluster as local

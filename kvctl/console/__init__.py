@@ -6,7 +6,11 @@ figure without its age.
     sampler ─► Sample ─► recording (a file) ─► replay ─┐
                   └──────────────────────────────────► view.advance ─► ClusterView ─► pages
 
-app.py            the application: views, screens, commands
+app.py            the application: screens, and what is typed after a colon. It is built on the next four
+terminalapp.py    themes, the terminal's driver, crashes
+viewing.py        views, messages, and the console's own events
+keyinput.py       keys and pastes, and the user's bindings
+acting.py         confirms and runs commands
 board.py          what a page may read of the application and ask of it
 page.py           what all pages have in common; `questionpage.py` for those that ask the cluster
 pollingpage.py    a page that asks the cluster again and again

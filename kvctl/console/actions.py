@@ -19,7 +19,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from kvctl.client.errors import Invalid, Refused
+from kvctl.client.errors import Invalid, KvError, Refused
 from kvctl.console.widgets.tones import cut_middle
 from kvctl.effects import Invocation, Parser
 from kvctl.facts.quorums import counts_text, puts_text, side_text
@@ -213,6 +213,11 @@ def _quorum_texts(blast: Mapping[str, Any]) -> tuple[str, ...]:
         for title, row in rows.items()
     ]
     return (*table, *sides)
+
+
+def problem_text(error: KvError) -> str:
+    """An error and its advice in one line."""
+    return f"{error.message} (next: {error.hint})" if error.hint else error.message
 
 
 def error_of(outcome: Outcome) -> str:

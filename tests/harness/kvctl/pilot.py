@@ -31,7 +31,8 @@ FRAME_S = 1 / 60
 PATIENCE_S = 10.0
 """How long a test waits, by the clock of its loop."""
 CLOCKS = (
-    "kvctl.console.app.monotonic",
+    "kvctl.console.acting.monotonic",
+    "kvctl.console.viewing.monotonic",
     "kvctl.console.film.monotonic",
     "textual._time.get_time",
     "textual.message_pump.time",
