@@ -8,14 +8,19 @@ changes anything when the console is read-only.
 
 from __future__ import annotations
 
+import asyncio
 import os
+from collections.abc import Mapping
+from contextlib import nullcontext, suppress
 from functools import partial
 from time import monotonic
 from typing import TYPE_CHECKING
 
-from textual import work
+from textual import events, work
+from textual.css.query import NoMatches
 
 from kvctl.client.errors import KvError
+from kvctl.console import keymap
 from kvctl.console.actions import Action, Runner, error_of, problem_text
 from kvctl.console.keyactions import edit_key
 from kvctl.console.keyinput import KeyInputApp
@@ -24,16 +29,20 @@ from kvctl.console.page import Page
 from kvctl.console.screens.key import KeyPage
 from kvctl.console.screens.keys import Keys
 from kvctl.console.traffic import LOAD, Traffic
-from kvctl.console.widgets.dialogs import Confirm, Consequences, TextDialog
+from kvctl.console.widgets.dialogs import Confirm, Consequences, Question, TextDialog
 from kvctl.console.widgets.tones import Line, clean
 from kvctl.effects import Invocation
+from kvctl.facts.health import DOWN
+from kvctl.operate.permissions import Permissions
+from kvctl.render.faults import NOTHING_HEALED
 from kvnode.config import DATABASES
 from kvnode.protocol.events import (
     CONSOLE_COMMAND,
     CONSOLE_COMMAND_FAILED,
     CONSOLE_LOAD_STOPPED,
 )
-from kvnode.protocol.faultkinds import PARTITION
+from kvnode.protocol.faultkinds import KILL, LOSE_WRITES, PARTITION
+from kvnode.protocol.rules import Role
 
 if TYPE_CHECKING:
     from kvctl.console.story import Story
@@ -42,6 +51,9 @@ CHECKED_S = 3.0
 """How long the result of a dry run counts."""
 ISOLATED_FOR = "5m"
 """Long enough for an experiment by hand."""
+MANY_LOST_KEYS = 100_000
+"""Merkle repair of so many keys takes 10 to 30 s on five nodes of one machine."""
+FAULT_OF_KEY = {"kill_marked": KILL, "isolate": PARTITION, "lose_writes": LOSE_WRITES}
 
 
 class ActingApp(KeyInputApp):
@@ -63,28 +75,101 @@ class ActingApp(KeyInputApp):
         self.state.context = runner.target.name if runner.target else ""
         self._checked: tuple[Action | None, Consequences, float] = (None, Consequences(), 0.0)
         """The last dry run, and until when it counts."""
+        self._destroying = asyncio.Lock()
+        """Held while a confirmed command runs. A dry run waits for it, to see what that has done."""
+        self.permissions = Permissions()
+        self._hidden: list[str] = []
+        """The ids of the keys that could not work when the bottom line was drawn."""
 
     def key_for(self, key_id: str) -> str:
         """The key that the user presses for an action, for a message. Empty if there is none."""
         if key_id == "traffic" and self.traffic is None:
             return ""
-        return self._keys[key_id]
+        return "" if self._obstacle(key_id) else self._keys[key_id]
+
+    def _obstacle(self, key_id: str) -> str:
+        """Why the key of a fault, of healing or of traffic cannot work now; empty if it can."""
+        if key_id == "traffic":
+            return self.permissions.lacks(Role.WRITE)
+        if key_id == "heal_all" and not self.runner.is_local:
+            return self.permissions.lacks(Role.ADMIN)
+        if key_id not in FAULT_OF_KEY:
+            return ""
+        kind = FAULT_OF_KEY[key_id]
+        if kind == KILL:
+            return "" if self.runner.is_local else "this cluster was not started by kvctl up"
+        node, ring = self._marked_node, self.view.ring
+        if problem := self.permissions.fault_problem([node]):
+            return problem
+        if ring is not None and len(ring.members) == 1:
+            return "the cluster has only one node"
+        if kind == LOSE_WRITES and ring is not None and ring.n == 1:
+            return "each key has only one copy"
+        row = self.view.row(node)
+        if kind == LOSE_WRITES and row is not None and row.state == DOWN:
+            return f"{node} is down"
+        return ""
+
+    @property
+    def _marked_node(self) -> str:
+        page = self.screen if self.screen_stack else None
+        with suppress(NoMatches):  # the page is being built or removed
+            if isinstance(page, Page):
+                return page.marked_node
+        return ""
+
+    def _renew(self) -> None:
+        super()._renew()
+        hidden = [key for key in (*FAULT_OF_KEY, "traffic", "heal_all") if self._obstacle(key)]
+        if hidden != self._hidden and self.screen_stack:
+            self._hidden = hidden
+            self.refresh_bindings()
+
+    def on_key(self, event: events.Key) -> None:
+        """Say why a key that the bottom line leaves out does nothing."""
+        if self.state.readonly or not isinstance(self.screen, Page):
+            return
+        if event.key in self.screen.active_bindings:
+            return
+        for key_id in (*(FAULT_OF_KEY if self.screen.MARKS_NODE else ()), "traffic", "heal_all"):
+            if event.key in self._keys[key_id].split(",") and (why := self._obstacle(key_id)):
+                self.say(f"{event.key} does nothing here: {why}", "warn")
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        """Return False for the keys of commands that cannot work now."""
+        if action in keymap.CHANGING and self.state.readonly:
+            return False
+        if action == "fault":
+            if not (isinstance(self.screen, Page) and self.screen.MARKS_NODE):
+                return False
+            key_id = next(key for key, kind in FAULT_OF_KEY.items() if kind == parameters[0])
+            return not self._obstacle(key_id)
+        if action == "traffic" and self.traffic is None:
+            return False
+        if action in ("traffic", "heal_all"):
+            return not self._obstacle(action)
+        return super().check_action(action, parameters)
 
     def traffic_line(self, *, invite: bool) -> Line:
         """The counts of the console's own load. With `invite`, an idle cluster names its key."""
-        if self.traffic is None or self.state.readonly:
+        if self.traffic is None or self.state.readonly or self._obstacle("traffic"):
             return ()
         idle = invite and self.view.point.ops_s == 0
         return self.traffic.line(self._keys["traffic"], self.size.width, idle=idle)
 
     def action_fault(self, kind: str) -> None:
         """Inject a fault into the marked node."""
-        node = self.screen.marked_node if isinstance(self.screen, Page) else ""
-        if node:
-            duration = ("--for", ISOLATED_FOR) if kind == PARTITION else ()
-            self.act(Action(("fault", kind, node, *duration)))
-        else:
+        node = self._marked_node
+        words = ("fault", kind, node)
+        if not node:
             self.say("no node is marked", "warn")
+        elif kind == LOSE_WRITES:
+            few, many = Action(words), Action((*words, "--keys", str(MANY_LOST_KEYS)))
+            self.act(few, choices={"Only 3 keys": few, f"{MANY_LOST_KEYS:,} keys": many})
+        elif kind == PARTITION:
+            self.act(Action((*words, "--for", ISOLATED_FOR)))
+        else:
+            self.act(Action(words))
 
     def action_heal_all(self) -> None:
         """Heal all faults."""
@@ -112,9 +197,12 @@ class ActingApp(KeyInputApp):
         return text
 
     @work(group="act")
-    async def act(self, action: Action, *, show: bool = False) -> None:
+    async def act(
+        self, action: Action, *, show: bool = False, choices: Mapping[str, Action] | None = None
+    ) -> None:
         """Run a command, after a confirmation if it needs one. Its result is one line; `show` adds
-        the command's warnings, and opens the rows of a command that has some to read.
+        the command's warnings, and opens the rows of a command that has some to read. `choices`
+        are the forms of the command that the confirmation offers, by their labels.
         """
         try:
             call = self.runner.resolve(action)
@@ -127,15 +215,20 @@ class ActingApp(KeyInputApp):
         if refusal := self._refusal(call):
             self.say(f"nothing is done, because {refusal}: {action.short}", "warn")
             return
-        if call.question and not await self.confirmed(action, call):
-            return
+        if call.question:
+            confirmed = await self._confirmed(choices or {"": action}, call)
+            if confirmed is None:
+                return
+            action = confirmed
         self.say(f"$ {action.short} ...", "accent")
         self.add_event(CONSOLE_COMMAND(command=action.short))
         if call.path == LOAD.argv and self.traffic is not None:
             self.traffic.start(action, self.runner)  # it has no end to wait for
             self.state.held = False
             return
-        outcome = await self.runner.carry_out(action)
+        async with self._destroying if call.question else nullcontext():
+            outcome = await self.runner.carry_out(action)
+        self._forget_check()
         self.feed.poll_now()
         if not call.only_reads:
             self.state.held = False  # whoever changes something wants to see what comes of it
@@ -151,6 +244,8 @@ class ActingApp(KeyInputApp):
             lines = [(clean(row),) for row in (*rows, *outcome.error.splitlines())]
             await self._until_typing_ends()
             await self.push_screen(TextDialog(action.line, lines))
+        elif rows == [NOTHING_HEALED]:
+            self.say("; ".join([*rows, *outcome.notes]), "warn")
         else:
             result = action.result(call, rows, self._keys["heal_all"])
             self.say("; ".join([result, *outcome.notes]) if show else result, "good")
@@ -183,16 +278,26 @@ class ActingApp(KeyInputApp):
             return "this command needs a terminal of its own, or never ends"
         return ""
 
-    async def confirmed(self, action: Action, call: Invocation) -> bool:
-        """Show the user what the command would break, and return whether they confirm it. The
+    async def _confirmed(self, choices: Mapping[str, Action], call: Invocation) -> Action | None:
+        """Show the user what the command would break, and return the form that they confirm. The
         dialog is there at once, so that no key meant for the page gets into it later.
         """
-        check = partial(self.check, action)
-        place = self.place(call.parameters["db"])
-        agreed = await self.push_screen_wait(Confirm(call.question, action.short, check, place))
+        questions = [
+            Question(call.question, action.short, partial(self.check, action), label)
+            for label, action in choices.items()
+        ]
+        # Keys that were typed behind a dropped `y` must not answer the dialog unseen.
+        dialog = Confirm(questions, self.place(call.parameters["db"]), self._turns.clear)
+        agreed = await self.push_screen_wait(dialog)
+        action = list(choices.values())[dialog.chosen]
         if not agreed:
             self.say(f"cancelled: {action.short}")
-        return agreed
+            return None
+        self._forget_check()
+        return action
+
+    def _forget_check(self) -> None:
+        self._checked = (None, Consequences(), 0.0)
 
     async def check(self, action: Action) -> Consequences:
         """Find out what a command would break, by its dry run. What a form has just found out is there
@@ -205,13 +310,19 @@ class ActingApp(KeyInputApp):
             call = self.runner.resolve(action)
         except KvError as error:
             return Consequences(problem=error.message, wrong_value=True)
+        async with self._destroying:
+            pass
         preview = await self.runner.preview(action)
         details = [*(f"! {risk}" for risk in preview.risks), *preview.quorums]
         if not details and preview.would:
             details = [f"This would {preview.would}."]
         risky = preview.breaks_quorum or call.loses_data
         found = Consequences(
-            details, call.confirmation_word if risky else "", preview.problem, preview.wrong_value
+            details=details,
+            word=call.confirmation_word if risky else "",
+            problem=preview.problem,
+            wrong_value=preview.wrong_value,
+            has_risks=bool(preview.risks) or preview.breaks_quorum,
         )
         self._checked = (action, found, monotonic() + CHECKED_S)
         return found

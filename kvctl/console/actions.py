@@ -105,6 +105,11 @@ class Runner:
         self._parser, self._local = parser, local
         self._running: set[asyncio.subprocess.Process] = set()
 
+    @property
+    def is_local(self) -> bool:
+        """Whether `kvctl up` started the cluster, so that its processes can be signalled."""
+        return self._local is not None
+
     def resolve(self, action: Action) -> Invocation:
         """Parse a command. Raises `KvError` if it is invalid, or meant for another cluster."""
         if self._parser is None:

@@ -9,8 +9,10 @@ Each class below it has one job, and knows only those before it:
 
 from __future__ import annotations
 
+import asyncio
 import os
 from collections.abc import Iterable
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, ClassVar
 
@@ -37,19 +39,23 @@ from kvctl.console.terminalapp import SETTLE_S, settle
 from kvctl.console.text.help import help_lines
 from kvctl.console.themes import DAY, NIGHT, save_theme
 from kvctl.console.traffic import Traffic
-from kvctl.console.widgets.dialogs import Consequences, TextDialog
+from kvctl.console.widgets.dialogs import TextDialog
 from kvctl.console.widgets.editor import ValueEditor
 from kvctl.console.widgets.palette import Palette, PaletteEntry
 from kvctl.console.widgets.screennames import MORE, ScreenNames
 from kvctl.local.dotlog import forget_dots
 from kvctl.operate.browse import KeySearch
+from kvctl.operate.permissions import permissions_of
 from kvctl.target import Target, named_target
 from kvnode.config import DATABASES
+from kvnode.protocol.rules import Role
 
 if TYPE_CHECKING:
     from kvctl.console.story import Story
     from kvctl.local.cluster import Cluster
 
+PERMISSIONS_S = 15.0
+"""How often the nodes are asked what the identity may do."""
 HELP_CELLS_MAX = 104
 """The width of the help: that of a wide dialog without its frame and its scroll bar."""
 
@@ -93,6 +99,8 @@ class Console(ActingApp):
         """The screen to open in place of the overview."""
         self.may_switch = False
         """Whether `:ctx` may leave this cluster."""
+        self.asks_permissions = False
+        """Whether to ask the nodes what this console's identity may do."""
         self.next_target: Target | None = None
         """The cluster to show next, after `:ctx` has closed this console."""
         self._opened: set[str] = set()
@@ -104,10 +112,22 @@ class Console(ActingApp):
         self.delay_update()  # the first page is painted once, when it is complete
         self._load_keymap()
         self._start_feed()
+        if self.asks_permissions:
+            self.run_worker(self._follow_permissions(), group="permissions")
         if self.first_screen:
             self.call_later(self.action_go, self.first_screen)
         if not self.is_headless:
             self.call_after_refresh(settle)
+
+    async def _follow_permissions(self) -> None:
+        """Roles change while the nodes run, and nodes restart with other flags."""
+        while True:
+            with suppress(KvError):
+                self.permissions = await self.asker.ask(permissions_of) or self.permissions
+            only_reads = self.permissions.role is Role.READ
+            self.state.reader = self.permissions.identity if only_reads else ""
+            self._renew()
+            await asyncio.sleep(PERMISSIONS_S)
 
     async def on_unmount(self) -> None:
         """Finish the confirmed writes, and stop the running commands and the feed."""
@@ -186,12 +206,6 @@ class Console(ActingApp):
             return False  # a dialog would stay behind, and take the keys when its screen returns
         if action == "quit" and isinstance(self.screen, ValueEditor):
             return False  # it may have unsaved text
-        if action == "traffic" and self.traffic is None:
-            return False
-        if action == "fault" and not (isinstance(self.screen, Page) and self.screen.MARKS_NODE):
-            return False
-        if action in keymap.CHANGING and self.state.readonly:
-            return False
         return super().check_action(action, parameters)
 
     def action_copy(self) -> None:
@@ -309,7 +323,7 @@ class Console(ActingApp):
         self.state.db, self.state.table = int(number), None
         self._close_subpages()
         self.runner.target = self.asker.target = self.runner.target.in_database(self.state.db)
-        self._checked = (None, Consequences(), 0.0)
+        self._forget_check()
         if self.traffic is not None:
             self.traffic.stop()
         self.say(f"screens and commands now use database {number}", "good")

@@ -21,7 +21,7 @@ from kvctl.console.keymap import Key
 from kvctl.console.model.writes import Undoable
 from kvctl.console.page import Page
 from kvctl.console.text.values import contents_of, ttl_of, type_of
-from kvctl.console.widgets.dialogs import Confirm, Consequences, Form
+from kvctl.console.widgets.dialogs import Confirm, Consequences, Form, Question
 from kvctl.console.widgets.editor import EDITOR_BYTES_MAX, Editable, ValueEditor
 from kvctl.console.widgets.tones import cut_middle
 from kvctl.operate.changes import KeyChange, rename, replace_value
@@ -136,7 +136,9 @@ async def _confirmed(page: Page, db: int, question: str, *details: str) -> bool:
     async def known() -> Consequences:
         return Consequences(details)
 
-    return await page.app.push_screen_wait(Confirm(question, "", known, page.board.place(db)))
+    return await page.app.push_screen_wait(
+        Confirm([Question(question, "", known)], page.board.place(db))
+    )
 
 
 # ---- the editor --------------------------------------------------------------------------------

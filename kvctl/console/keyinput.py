@@ -24,7 +24,7 @@ from kvctl.console.screens import SCREENS, SUBPAGES
 from kvctl.console.screens.key import KeyPage
 from kvctl.console.terminalapp import SETTLE_S
 from kvctl.console.viewing import ViewingApp
-from kvctl.console.widgets.dialogs import TextDialog
+from kvctl.console.widgets.dialogs import Confirm, TextDialog
 from kvctl.console.widgets.editor import EDITOR_BYTES_MAX, ValueEditor
 from kvctl.console.widgets.prompt import LineInput
 from kvctl.operate.editing import UNSAFE
@@ -105,11 +105,16 @@ class KeyInputApp(ViewingApp):
         return False
 
     def _takes_keys(self) -> bool:
-        """False while a screen is being built, or the editor reads its value."""
+        """False while a screen is being built, the editor reads its value, or a `y` waits for its
+        check: the keys behind that are meant for the page, unless they take it back.
+        """
         if not self.screen_stack:
             return False
         if isinstance(self.screen, ValueEditor):
             return not self.screen.is_reading
+        if isinstance(self.screen, Confirm) and self.screen.has_early_yes:
+            waiting = self._turns.waiting
+            return "escape" in waiting or waiting[:1] == ["n"]
         return self.screen.is_mounted
 
     async def _until_typing_ends(self) -> None:

@@ -97,7 +97,7 @@ FAULT_KEYS = (
         keys="W",
         action="fault('lose-writes')",
         label="Lose writes",
-        about="write test keys of which the marked node misses a few, for Merkle trees to repair",
+        about="write test keys of which the marked node misses a few or many, for Merkle trees to repair",
         show=True,
     ),
 )

@@ -59,6 +59,15 @@ class KeyQueue:
         """Whether every key so far has had its effects."""
         return not self._busy
 
+    @property
+    def waiting(self) -> list[str]:
+        """The names of the keys that wait. A paste has an empty one."""
+        return [event.key if isinstance(event, events.Key) else "" for event in self._waiting]
+
+    def clear(self) -> None:
+        """Drop the keys that wait."""
+        self._waiting.clear()
+
     async def take(self, key: events.Event) -> None:
         """Deliver a key now, or when its turn comes."""
         self._waiting.append(key)

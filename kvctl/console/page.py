@@ -116,12 +116,12 @@ class Page(Screen[None], Cached):
         raise NotImplementedError
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """Return False for keys that change the cluster, if the console is read-only, and for the next
-        panel, if there is only one.
+        """Return False for keys that change the cluster, if the console or its identity may only read,
+        and for the next panel, if there is only one.
         """
         if action == "next_panel":
             return len(self._panels()) > 1
-        if action in CHANGING and self.board.state.readonly:
+        if action in CHANGING and (self.board.state.readonly or self.board.state.reader):
             return False
         return super().check_action(action, parameters)
 

@@ -8,6 +8,7 @@ ports.py        whether the ports for Redis, memcached and DynamoDB clients can 
 modes.py        the scan for keys that have values of two modes
 orders.py       an order to all members, and what each one made of it
 nodefaults.py   faults inside nodes: slow disks, cut links, clocks that are wrong
+permissions.py  what the nodes let this client do
 lostwrites.py   makes a replica miss writes, for Merkle trees to find
 damage.py       scrubs, and bit rot
 scaler.py       carries out the decisions of the autoscaler; `launchers.py` starts and stops nodes for it

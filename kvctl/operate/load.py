@@ -20,9 +20,10 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from kvctl.client.blocking import Client
-from kvctl.client.errors import KvError
+from kvctl.client.errors import KvError, Refused
 from kvctl.client.items import Item
 from kvctl.operate.look import look
+from kvctl.output import show
 
 TTL_S = 3_600
 """The keys expire, so that nothing has to be cleaned up, however the load ends."""
@@ -46,12 +47,15 @@ class LoadCounts(Struct):
     """The first few."""
     failed_reads: int = 0
     """Reads that got no answer, mostly because they reached too few copies. They are made again."""
+    refusal: str = ""
+    """Why the nodes last refused a write outright, as for a role that may only read."""
 
     @property
     def text(self) -> str:
         """The counts, for people."""
         more = f", {self.unconfirmed:,} unconfirmed" * bool(self.unconfirmed)
         more += f", {self.failed:,} refused or timed out" * bool(self.failed)
+        more += f" ({self.refusal})" * bool(self.refusal)
         more += f", {self.failed_reads:,} reads failed" * bool(self.failed_reads)
         return (
             f"{self.acknowledged:,} acknowledged, {self.read_back:,} read back, "
@@ -122,9 +126,12 @@ class CheckedLoad:
         writes = [AckedWrite(self._free.popleft(), b"%d" % (first + i), now) for i in range(number)]
         try:
             outcomes = self._client.put_many({w.key: w.value for w in writes}, ttl=TTL_S)
-            failed = {key for key, outcome in outcomes.items() if isinstance(outcome, KvError)}
-        except KvError:
-            failed = {write.key for write in writes}
+            failed = {key: error for key, error in outcomes.items() if isinstance(error, KvError)}
+        except KvError as error:
+            failed = dict.fromkeys((write.key for write in writes), error)
+        refusal = next((error for error in failed.values() if isinstance(error, Refused)), None)
+        if refusal is not None:
+            self.counts.refusal = show(refusal.message)
         self._free.extend(write.key for write in writes if write.key in failed)
         self.counts.failed += len(failed)
         self.counts.acknowledged += len(writes) - len(failed)

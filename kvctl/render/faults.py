@@ -20,6 +20,7 @@ from kvnode.protocol.faultkinds import FAULT_KINDS, PARTITION, AmountUnit
 from kvnode.protocol.faults import Fault
 
 ACTIVE, PARTIAL, HEALED = "ACTIVE", "PARTIAL", "HEALED"
+NOTHING_HEALED = "nothing was healed: no injected fault is active"
 
 
 class Listed(Struct, frozen=True, kw_only=True):
@@ -113,7 +114,8 @@ def faults_view(command: str, faults: Sequence[Listed], wall_ms: int) -> View:
     )
     columns = ("ID", "TARGET", "KIND", "SINCE", "LEFT", "STATE", "VALUE")
     table = Table(columns, rows, below=("no faults are active",) * (not rows))
-    return View(command, {"faults": objects, "count": len(objects)}, table, objects)
+    brief = NOTHING_HEALED if command == "fault.heal" and not rows else None
+    return View(command, {"faults": objects, "count": len(objects)}, table, objects, brief=brief)
 
 
 def lost_writes_view(plan: LossPlan, lost: Sequence[bytes]) -> View:

@@ -27,13 +27,14 @@ from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.failures import Failure
 from kvnode.protocol.history import AskHistory
 from kvnode.protocol.messages import ClientRequest, Failed, Message
+from kvnode.protocol.requests import Hello
 from kvnode.protocol.types import Millis
 
 ROUTINE = {
     role: frozenset(
         action
         for action, least in NEEDS.items()
-        if action is not AskHistory
+        if action not in (AskHistory, Hello)
         and least <= role
         and (least <= Role.WRITE or action in UNLOGGED)
     )
@@ -128,7 +129,7 @@ class Guard:
             elif self.permits(
                 who, kind, _details(message) if logged else "", partial(message_in_scope, message)
             ):
-                passed.append(_within_role(message, who.role))
+                passed.append(_as_sent_by(message, who))
                 continue
             if isinstance(message, ClientRequest):
                 why = causes.KEY_REVOKED() if who is None else self.denial(who, kind)
@@ -162,9 +163,13 @@ class Guard:
         return due
 
 
-def _within_role(message: Message, role: Role) -> Message:
-    """A request for the history is narrowed to what the role may see, and not refused."""
-    if isinstance(message, AskHistory) and role < Role.ADMIN:
+def _as_sent_by(message: Message, who: Principal) -> Message:
+    """A greeting gets the identity, so that the reply can name it. A request for the history is
+    narrowed to what the role may see, and not refused.
+    """
+    if isinstance(message, Hello):
+        return msgspec.structs.replace(message, identity=who.name, role=str(who.role))
+    if isinstance(message, AskHistory) and who.role < Role.ADMIN:
         return msgspec.structs.replace(message, with_clients=False)
     return message
 

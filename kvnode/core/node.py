@@ -303,6 +303,7 @@ class Node:
             own_state=self.own_state,
             outside=self.shaping.outsiders.members,
             why_register=self._registering.reaper.why,
+            allows_faults=breakable is not None,
         )
 
     # ---- the door --------------------------------------------------------------------------

@@ -64,6 +64,9 @@ class Hello(Wire, frozen=True, tag=1):
     rules = Rules(Role.READ, EpochRule.NONE)
 
     rid: Rid
+    identity: Text = ""
+    role: Text = ""
+    """The guard of a secured node sets both, whatever the client has sent. They decide nothing."""
 
 
 WHOLE, WHOLE_OR_DESCRIBED, PAGED_DESCRIBED, NO_VALUES = range(4)
@@ -510,6 +513,11 @@ class Welcome(Wire, frozen=True, tag=20):
     """Whether it knows `AskQueues`."""
     bulk_loads: bool = False
     """Whether all members can build a sorted set one tree at a time."""
+    identity: Text = ""
+    role: Text = ""
+    """As whom the client has connected. Empty if the node is older, or asks for no credentials."""
+    allows_faults: bool | None = None
+    """None if the node is older."""
 
 
 class Answer(Struct, frozen=True, array_like=True, gc=False):

@@ -65,7 +65,7 @@ async def test_what_destroys_is_asked_about_and_enter_cancels() -> None:
             assert app.focused is app.screen.query_one("#word" if app.screen.word else "#cancel")
             text = screen_text(app)
             assert line in text
-            assert line.split()[-1] in app.screen._effect
+            assert line.split()[-1] in app.screen._questions[0].effect
             named = bool(app.screen.word)
             await pilot.press(answer)
             await settled(pilot)

@@ -41,6 +41,16 @@ def heal(
     if not any(each.id == fault for each in healed):
         healed += _heal_inside(ctl, fault or "", name, alone=cluster is None, found=bool(healed))
     ctl.show(faults_view("fault.heal", healed, time.time_ns() // 1_000_000))
+    if cluster is not None and every and not healed:
+        _note_ended(ctl, cluster)
+
+
+def _note_ended(ctl: Ctl, cluster: Cluster) -> None:
+    """Name the nodes that stay down, because no fault has ended them."""
+    from kvctl.local.ends import ended
+
+    for node, why in ended(cluster).items():
+        ctl.note(f"{node} stays down: {why} (next: {suggest('kvctl node start {}', node)})")
 
 
 def _heal_processes(cluster: Cluster, wanted: str | None) -> list[Listed]:

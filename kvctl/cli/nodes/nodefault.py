@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from inspect import Parameter, Signature
 from typing import TYPE_CHECKING, Annotated
 
@@ -192,6 +192,8 @@ def _carry_out(
     client = client_of(ctl, name)
     _check(fault, for_ms, [member.id for member in client.admin.ring().members])
     there = nodefaults.gather(client)
+    if dry_run:
+        _refuse_unpermitted(client, [node for node in there.faults if fault.concerns(node)])
     up, unsure = there.faults.keys(), unsure_of(look(client))
     radius = blast(client.admin.ring(), up, there.each(), fault, unsure)
     kind = "split the network:" if fault.kind == PARTITION else fault.kind
@@ -224,6 +226,16 @@ def _check(fault: Fault, for_ms: int, members: list[str]) -> None:
         raise Invalid(problem, suggest("kvctl fault {} --help", fault.kind))
 
 
+def _refuse_unpermitted(client: Client, nodes: Collection[str]) -> None:
+    """Raise `Refused` in a dry run, if these nodes would refuse the fault itself."""
+    from kvctl.client.errors import Refused
+    from kvctl.operate.permissions import permissions_of
+
+    permissions = permissions_of(client, nodes)
+    if permissions is not None and (problem := permissions.fault_problem(nodes)):
+        raise Refused(problem)
+
+
 LostKeys = Annotated[
     int | None,
     typer.Option(
@@ -252,5 +264,7 @@ def lose_writes(
     if keys is not None:
         partitions = tally(len(plan.coordinators), "partition")
         what = f"write {tally(keys, 'test key')} to {partitions}, and {node} misses all of them"
+    if dry_run:
+        _refuse_unpermitted(client, lostwrites.owners_concerned(client, plan))
     if agreed(ctl, "fault.lose-writes", what, (), yes=yes, dry_run=dry_run):
         ctl.show(lost_writes_view(plan, lostwrites.lose_writes(client, plan)))

@@ -104,7 +104,7 @@ def live_console(
     recorder = Recorder(record) if record is not None else None
     runner = Runner(parse_line, target, cluster.name if cluster else None)
     poller = Poller(target.addresses, cluster, target, Diagnoser(target, cluster))
-    return (kind or Console)(
+    app = (kind or Console)(
         LiveFeed(Sampler(poller), recorder, str(record or "")),
         readonly=readonly,
         runner=runner,
@@ -113,6 +113,8 @@ def live_console(
         commands=lambda before, word: offers(runner.target, before, word),
         traffic=Traffic(),
     )
+    app.asks_permissions = True
+    return app
 
 
 def offer_cluster(ctl: Ctl) -> None:

@@ -41,7 +41,8 @@ from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.plot import Plot, Series, picture_of
 from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import Cached, Cell, Line, clean
-from kvctl.output import show
+from kvctl.facts.health import DOWN
+from kvctl.output import natural_key, show
 from kvctl.render.fields import TableField, TableFields
 from kvctl.render.merkle import counted
 
@@ -196,16 +197,25 @@ class Overview(Page):
         """Mark the node in the ring too."""
         if event.table.id == "nodes" and self.is_current and self.app.is_running:
             self._show_marked(self.board.view, later=len(self.board.view.rows) > DOZEN)
+            self.refresh_bindings()
 
     def on_ring_drawing_node_clicked(self, event: RingDrawing.NodeClicked) -> None:
         """Mark the node that was clicked in the ring."""
         self.query_one("#nodes", KeyTable).move_to(event.node)
 
     def action_mark(self, by: int) -> None:
-        """Mark the next node or the previous one, whichever panel has the focus."""
+        """Mark the next node that is not down, or the previous one, whichever panel has the focus.
+
+        The order is that of the names, because the table moves a node to the top when it dies.
+        """
         nodes = self.query_one("#nodes", KeyTable)
-        if nodes.keys:
-            nodes.move_cursor((nodes.keys.index(nodes.cursor_key) + by) % len(nodes.keys))
+        names = sorted(nodes.keys, key=natural_key, reverse=by < 0)
+        if not names:
+            return
+        at = names.index(nodes.cursor_key)
+        following = names[at + 1 :] + names[: at + 1]
+        down = {row.id for row in self.board.view.rows if row.state == DOWN}
+        nodes.move_to(next((name for name in following if name not in down), following[0]))
 
     def _show_healing(self, view: ClusterView) -> None:
         hints, merkle = self.query_one("#handoff", Text), self.query_one("#merkle", Text)

@@ -25,11 +25,12 @@ KIND = 9
 LEVEL_TONES = {ERROR: "bad", WARNING: "warn"}
 
 
-def event_text(fact: Happening) -> str:
+def event_text(fact: Happening, *, with_id: bool = True) -> str:
     """The text of a fact for people. A repair begins with its result, since its end may be cut off."""
     declared, fields = type_of(fact.event), fact.event.fields
     if declared is not None and "fault" in declared.fields:
-        return render(declared.sentence, fields | {"fault": fault_name(fields["fault"])})
+        text = render(declared.sentence, fields | {"fault": fault_name(fields["fault"])})
+        return text if with_id or "id" not in fields else text.replace(f"{fields['id']} ", "", 1)
     if declared is PARTITION_REPAIRED and fact.count == 1:
         return render("repaired {repaired:key} in partition {partition} with {node}", fields)
     return fact.text
@@ -57,6 +58,6 @@ def _line(one: Happening) -> Line:
     return (
         (f"{clock(one.at_ms)} ", "dim"),
         (f"{kind_label(one.kind):<{KIND}.{KIND}} ", "accent"),
-        (event_text(one), event_tone(one)),
+        (event_text(one, with_id=False), event_tone(one)),
         ("" if known else f"  {'seen by ' if one.about else ''}{told_by}", "dim"),
     )

@@ -46,9 +46,7 @@ def _word_lines(page: str, width: int) -> list[Line]:
     """What the words on this screen mean."""
     lines: list[Line] = [(), (("Words", "head"),)] if WORDS.get(page) else []
     for word, meaning in WORDS.get(page, {}).items():
-        first, *rest = wrap(meaning, max(16, width - KEYS))
-        lines.append(((f"  {word:<{KEYS - 2}}", "accent"), first))
-        lines += [(" " * KEYS, part) for part in rest]
+        lines += _entry(word, meaning, width)
     return lines
 
 
@@ -63,6 +61,11 @@ def _action_lines(screen: Screen[None], same: list[ActiveBinding], width: int) -
     names = [
         active.binding.key_display or screen.app.get_key_display(active.binding) for active in same
     ]
-    keys = f"  {' '.join(dict.fromkeys(names))}"
-    first, *rest = wrap(same[0].binding.tooltip, max(16, width - KEYS))
-    return [((f"{keys:<{KEYS}}", "accent"), first), *((" " * KEYS, part) for part in rest)]
+    return _entry(" ".join(dict.fromkeys(names)), same[0].binding.tooltip, width)
+
+
+def _entry(name: str, text: str, width: int) -> list[Line]:
+    """A name and its text in two columns. A name that is too long pushes the text on."""
+    head = f"  {name} ".ljust(KEYS)
+    first, *rest = wrap(text, max(16, width - KEYS), initial_indent=" " * (len(head) - KEYS))
+    return [((head, "accent"), first.lstrip()), *((" " * KEYS, part) for part in rest)]

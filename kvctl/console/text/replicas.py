@@ -11,7 +11,7 @@ from msgspec import Struct
 from rich.cells import cell_len
 
 from kvctl.client.items import Item
-from kvctl.console.widgets.tones import Cell, Line, clean, fit, text_of, tone_of, width_of, wrapped
+from kvctl.console.widgets.tones import Cell, Line, clean, fit, text_of, tone_of, width_of
 from kvctl.output import show, utc
 from kvctl.render.collections import readable
 from kvctl.render.dots import Dot, DotNames, dots_in, seen_by
@@ -21,7 +21,6 @@ from kvctl.render.why import (
     DRAWN,
     GRAPH,
     READS,
-    SHORT,
     VALUE,
     VECTORS,
     Reason,
@@ -89,17 +88,15 @@ def key_lines(key: bytes, details: KeyDetails, width: int, *, low: bool = False)
     value, graph, vectors = (
         why_lines([r for r in why if r.topic == topic], width) for topic in (VALUE, GRAPH, VECTORS)
     )
-    short = [*wrapped(((SHORT, "dim"),), width), ()] if vectors else []
     if low:  # the graph comes without its caption
         lines = [
             *(line for line in graph if line and tone_of(line[0]) != "dim"),
             *vectors,
             *value,
             *place,
-            *short,
         ]
     else:
-        lines = [*place, *value, *graph, *vectors, *short]
+        lines = [*place, *value, *graph, *vectors]
     lines += [sameness(explained), ()]
     names = ballot_names(explained), dot_names(explained, details.earlier)
     each = max(24, min(COLUMN, (width - 2) // max(1, len(explained.replicas))))

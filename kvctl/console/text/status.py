@@ -32,6 +32,8 @@ class State(Struct):
     """What the console itself is doing."""
 
     readonly: bool = False
+    reader: str = ""
+    """The name of the console's identity, if that may only read."""
     held: bool = False
     recording: str = ""
     since_ms: int = 0
@@ -70,7 +72,7 @@ def status_lines(
     """
     availability = answer_of(state, view, now_ms)
     word = availability.word if answer else ""
-    if word == "READ-WRITE" and state.readonly and state.position is None:
+    if word == "READ-WRITE" and (state.readonly or state.reader) and state.position is None:
         word = "AVAILABLE"  # beside VIEW ONLY it would seem to be said of the console
     first = [
         Part(0, (" kvctl ", "head")),
@@ -107,7 +109,9 @@ def _members(view: ClusterView, ring: Ring, context: str) -> list[Part]:
 def _console(state: State, view: ClusterView, now_ms: int) -> list[Part]:
     """The state of the console, the time, and the age of the data."""
     parts = [Part(0, (f"db {state.db}  ", "accent"))] if state.db else []
-    if state.readonly and state.position is None:  # READ-ONLY would be said of the cluster
+    if state.reader:
+        parts.append(Part(0, (f"{state.reader} may only read  ", "warn")))
+    elif state.readonly and state.position is None:  # READ-ONLY would be said of the cluster
         parts.append(Part(1, ("VIEW ONLY  ", "warn")))
     if state.recording:
         parts.append(Part(3, (f"REC {age(now_ms - state.since_ms)}  ", "bad")))

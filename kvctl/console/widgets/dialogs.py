@@ -21,6 +21,7 @@ from textual.screen import ModalScreen
 from textual.widgets import Button, Input, Label, Static
 
 from kvctl.console.keymap import Key, bindings
+from kvctl.console.widgets.keybar import KeyBar
 from kvctl.console.widgets.pane import Pane
 from kvctl.console.widgets.tones import TONE_CLASSES, Line, clean, folded
 
@@ -54,6 +55,14 @@ DIALOG_KEYS = (
 CONFIRM_KEYS = (
     Key(id="yes", keys="y", action="yes", label="Do it", about="confirm the command", show=True),
     Key(id="no", keys="n", action="cancel", label="Cancel", about="do nothing"),
+    Key(
+        id="other_size",
+        keys="m",
+        action="next_question",
+        label="Other size",
+        about="change between a few keys and many",
+        show=True,
+    ),
 )
 QUIT = Key(
     id="quit_console",
@@ -90,12 +99,21 @@ def fact_table(facts: Mapping[str, str], width: int, indent: int = NAME) -> list
     return lines
 
 
-class Dialog(ModalScreen[Answer]):
-    """A dialog with text that scrolls, and with a field or buttons that stay visible."""
+class Modal(ModalScreen[Answer]):
+    """A screen over a page. Its own keys cover those of the page, which do not work meanwhile."""
 
     COMPONENT_CLASSES: ClassVar[set[str]] = TONE_CLASSES
-    BELOW = 4
-    """Lines for the frame and for everything that stays visible."""
+
+    def on_mount(self) -> None:
+        """Add the bottom line."""
+        self.mount(KeyBar())
+
+
+class Dialog(Modal[Answer]):
+    """A dialog with text that scrolls, and with a field or buttons that stay visible."""
+
+    BELOW = 5
+    """Lines for the frame, the keys, and for everything that stays visible."""
 
     @property
     def is_open(self) -> bool:
@@ -120,72 +138,149 @@ class Consequences(NamedTuple):
     """Why it cannot be run; empty when it can."""
     wrong_value: bool = False
     """Whether that is because of a value in the command, and not because of the cluster."""
+    has_risks: bool = False
+    """Whether the dry run names risks, which the user must have seen before confirming."""
+
+
+class Question(NamedTuple):
+    """A command to confirm."""
+
+    effect: str
+    command: str
+    check: Callable[[], Awaitable[Consequences]]
+    label: str = ""
+    """The text of the button that leads to it, if the dialog has several questions."""
+
+
+CHECKING = "Checking what this would break ..."
+EARLY_YES_DROPPED = "Your y came before this was known, and was dropped."
 
 
 class Confirm(Dialog[bool]):
-    """Asks the user to confirm a command. Returns True if they do. It opens at once, and can be
-    confirmed as soon as `check` has said what the command would break.
+    """Asks the user to confirm a command. Returns True if they do.
+
+    It opens at once. A `y` that comes while the command is still checked counts only if the check
+    finds nothing that the user must read: no problem, no risk, and no word to type.
     """
 
     BINDINGS: ClassVar[list[BindingType]] = bindings((*CONFIRM_KEYS, *DIALOG_KEYS, QUIT))
     BELOW = Dialog.BELOW + 4
+    AUTO_FOCUS = "#cancel"  # the field for a word would swallow an early key, although it is hidden
 
     def __init__(
-        self, effect: str, command: str, check: Callable[[], Awaitable[Consequences]], place: str
+        self,
+        questions: Sequence[Question],
+        place: str,
+        on_early_yes_dropped: Callable[[], None] = lambda: None,
     ) -> None:
-        """`place` names the cluster and the database."""
+        """The user may change among the `questions`. `place` names the cluster and the database."""
         super().__init__()
-        self._place = place
-        self._effect, self._command, self._check = effect, command, check
-        self.word = ""
+        self._questions, self._place = questions, place
+        self._on_early_yes_dropped = on_early_yes_dropped
+        self.chosen = 0
+        """The index of the question that is shown."""
+        self._found: Consequences | None = None
+        """The result of its check; None while that runs."""
+        self.has_early_yes = False
+        """Whether a `y` waits for the check."""
+
+    @property
+    def word(self) -> str:
         """What the user must type; empty if a key is enough."""
+        return self._found.word if self._found and not self._found.problem else ""
 
     def compose(self) -> ComposeResult:
         """Show the effect, the details, the command, and the buttons."""
         with Vertical(id="dialog", classes="danger"):
             with VerticalScroll(can_focus=False):
-                yield said(self._effect, "means")
-                yield said("Checking what this would break ...", "detail checking")
-                if self._command:
-                    yield said(f"$ {self._command}", "command")
+                yield said("", "means")
+                yield said("", "detail checking")
+                yield said("", "command")
             with Horizontal(id="typed", classes="field"):
                 yield Label("", id="wanted")
                 yield Input(id="word", compact=True)
             with Horizontal(id="buttons"):
-                yield Button("Cancel (n)", id="cancel", compact=True)
-                yield Button("Wait: checking", id="do", compact=True, disabled=True)
+                if len(self._questions) > 1:
+                    yield Button("", id="other", compact=True)
+                yield Button("", id="cancel", compact=True)
+                yield Button("", id="do", compact=True)
 
     def on_mount(self) -> None:
-        """Put the focus on Cancel."""
-        self.query_one("#dialog").border_title = Content(clean(f"Are you sure? On {self._place}"))
-        self.query_one("#typed").display = False
-        self.query_one("#cancel").focus()
-        self._ask()
+        """Show the first question."""
+        self._ask(0)
 
-    @work
-    async def _ask(self) -> None:
-        verdict = await self._check()
-        if not self.is_open:
+    def _ask(self, index: int) -> None:
+        """Show a question with the focus on Cancel, and begin its check."""
+        self.chosen, self._found, self.has_early_yes = index, None, False
+        question = self._questions[index]
+        self.query_one(".means", Static).update(Content(clean(question.effect)))
+        command = self.query_one(".command", Static)
+        command.update(Content(clean(f"$ {question.command}")))
+        command.display = bool(question.command)
+        self._show([CHECKING])
+        self.set_focus(self.query_one("#cancel"))
+        self._check(question)
+
+    @work(exclusive=True)
+    async def _check(self, question: Question) -> None:
+        found = await question.check()
+        if not self.is_open or question is not self._questions[self.chosen]:
             return
-        details = [verdict.problem] if verdict.problem else verdict.details
+        self._found = found
+        details = [found.problem] if found.problem else [*found.details]
+        if self.has_early_yes:
+            if not (found.problem or found.has_risks or found.word):
+                self.dismiss(True)
+                return
+            self.has_early_yes = False
+            self._on_early_yes_dropped()
+            details.insert(0, EARLY_YES_DROPPED)
+        self._show(details)
+        if self.word:
+            self.set_focus(self.query_one("#word"))
+
+    def _show(self, details: Sequence[str]) -> None:
+        """Fit the title, the details, the buttons and the keys to what is known."""
+        found = self._found
+        is_impossible = found is not None and bool(found.problem)
+        title = "This cannot be done" if is_impossible else f"Are you sure? On {self._place}"
+        self.query_one("#dialog").border_title = Content(clean(title))
         checking = self.query_one(".checking", Static)
         checking.update(Content("\n".join(map(clean, details))))
         checking.display = bool(details)
-        cancel, do = self.query_one("#cancel", Button), self.query_one("#do", Button)
-        do.label = "Do it (y)"
-        if verdict.problem:
-            self.query_one("#dialog").border_title = "This cannot be done"
-            cancel.label, do.display = "Close (esc)", False
-        elif verdict.word:
-            self.word = verdict.word
-            cancel.label, do.label = "Cancel (esc)", "Do it (enter)"
-            self.query_one("#wanted", Label).update(Content(clean(f"Type {self.word} to confirm:")))
-            self.query_one("#typed").display = True
-            self.query_one("#word").focus()
-        else:
-            do.disabled = False
-        for button in (cancel, do):
-            button.refresh(layout=True)  # the labels have changed
+        self.query_one("#typed").display = bool(self.word)
+        self.query_one("#wanted", Label).update(Content(clean(f"Type {self.word} to confirm:")))
+        labels = {"cancel": "Cancel (n)", "do": "Do it (y)"}
+        labels["other"] = f"{self._questions[self._next_index].label} (m)"
+        if found is None:
+            labels["do"] = "y is noted: checking" if self.has_early_yes else "Wait: checking"
+        elif is_impossible:
+            labels["cancel"] = "Close (esc)"
+        elif self.word:
+            labels |= {"cancel": "Cancel (esc)", "do": "Do it (enter)"}
+        for button in self.query(Button):
+            button.label = labels[button.id or ""]
+            button.refresh(layout=True)
+        do = self.query_one("#do", Button)
+        do.display = not is_impossible
+        do.disabled = found is None or is_impossible or bool(self.word)
+        self.refresh_bindings()
+
+    @property
+    def _next_index(self) -> int:
+        return (self.chosen + 1) % len(self._questions)
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        """Return False for keys that would do nothing now."""
+        if action == "yes":
+            return self._found is None or not (self._found.problem or self._found.word)
+        if action == "next_question":
+            return len(self._questions) > 1
+        return super().check_action(action, parameters)
+
+    def action_next_question(self) -> None:
+        """Show the next question in place of this one."""
+        self._ask(self._next_index)
 
     def on_input_changed(self, event: Input.Changed) -> None:
         """Enable the button once the word is typed."""
@@ -200,11 +295,17 @@ class Confirm(Dialog[bool]):
 
     def on_button_pressed(self, event: Button.Pressed) -> None:
         """Return the answer."""
-        self.dismiss(event.button.id == "do")
+        if event.button.id == "other":
+            self.action_next_question()
+        else:
+            self.dismiss(event.button.id == "do")
 
     def action_yes(self) -> None:
-        """Return True, if a key is enough."""
-        if not self.word and not self.query_one("#do", Button).disabled:
+        """Return True, or remember the key until the check has ended."""
+        if self._found is None:
+            self.has_early_yes = True
+            self._show([CHECKING])
+        else:
             self.dismiss(True)
 
     def action_cancel(self) -> None:
@@ -234,11 +335,10 @@ def squeezed(lines: Sequence[Line], width: int) -> list[Line]:
     return [(rows[at],) if at in rows else line for at, line in enumerate(lines)]
 
 
-class TextDialog(ModalScreen[None]):
+class TextDialog(Modal[None]):
     """Shows a text to read."""
 
     BINDINGS: ClassVar[list[BindingType]] = bindings(TEXT_KEYS)
-    COMPONENT_CLASSES: ClassVar[set[str]] = TONE_CLASSES
 
     def __init__(self, title: str, lines: Sequence[Line]) -> None:
         super().__init__()

@@ -16,12 +16,11 @@ from textual.binding import BindingType
 from textual.containers import Horizontal, Vertical
 from textual.content import Content
 from textual.geometry import Offset
-from textual.screen import ModalScreen
 from textual.widgets import Button, Static, TextArea
 
 from kvctl.client.errors import Invalid, KvError
 from kvctl.console.keymap import Key, bindings
-from kvctl.console.widgets.dialogs import DIALOG_KEYS, said
+from kvctl.console.widgets.dialogs import DIALOG_KEYS, Modal, said
 from kvctl.console.widgets.tones import clean
 from kvctl.operate.editing import is_plain_text, reformatted, with_escapes, without_escapes
 
@@ -62,7 +61,7 @@ class MouseButton(Button, can_focus=False):
     """A button that no typed text can reach."""
 
 
-class ValueEditor(ModalScreen[None]):
+class ValueEditor(Modal[None]):
     """A text area with the buttons to save and to cancel. It opens before its value is read."""
 
     BINDINGS: ClassVar[list[BindingType]] = bindings((SAVE, FORMAT, DIALOG_KEYS[0]), priority=True)

@@ -13,11 +13,11 @@ from textual import events
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
 from textual.containers import Vertical
-from textual.screen import ModalScreen
 
+from kvctl.console.widgets.dialogs import Modal
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.prompt import LineInput
-from kvctl.console.widgets.tones import TONE_CLASSES, Line, fit, widest
+from kvctl.console.widgets.tones import Line, fit, widest
 
 ROWS = 15
 
@@ -46,12 +46,11 @@ def matching(entries: Sequence[PaletteEntry], text: str) -> list[PaletteEntry]:
     return sorted(found, key=lambda entry: matches(entry).index(True))
 
 
-class Palette(ModalScreen[PaletteEntry | None]):
+class Palette(Modal[PaletteEntry | None]):
     """Returns the chosen entry, or None."""
 
-    COMPONENT_CLASSES: ClassVar[set[str]] = TONE_CLASSES
     BINDINGS: ClassVar[list[BindingType]] = [
-        Binding("escape", "dismiss"),
+        Binding("escape", "dismiss", "Close"),
         Binding("down", "move(1)", priority=True),
         Binding("up", "move(-1)", priority=True),
         Binding("pagedown", f"jump({ROWS})", priority=True),

@@ -78,6 +78,7 @@ class Observer:
         own_state: OwnState,
         outside: Callable[[], tuple[Member, ...]],
         why_register: Callable[[bytes], str],
+        allows_faults: bool,
     ) -> None:
         """`outside`: the nodes that are known and are no members. `why_register`: why a deleted
         register is still here.
@@ -95,6 +96,7 @@ class Observer:
         self._look_at: Millis = 0.0
         self._outside = outside
         self._why_register = why_register
+        self._allows_faults = allows_faults
 
     def rows_for_clients(self) -> tuple[Handled, ...]:
         """The messages of clients, and their handlers."""
@@ -142,6 +144,9 @@ class Observer:
             sibling_puts=local.protocol >= SIBLING_PUTS_PROTOCOL,
             queues=True,
             bulk_loads=local.protocol >= BULK_LOAD_PROTOCOL,
+            identity=hello.identity,
+            role=hello.role,
+            allows_faults=self._allows_faults,
         )
         local.outbox.send(client, welcome)
 
