@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from kvnode.protocol.faultkinds import FAULT_KINDS, FaultKind, FaultTarget, QuorumLoss
+from kvnode.protocol.faultkinds import FAULT_KINDS, LOSE_WRITES, FaultKind, FaultTarget, QuorumLoss
 
 PAGE = Path(__file__).parent.parent / "docs/cli.md"
 COMMANDS = re.compile(r"(?m)(?:^\| `fault (?!ls|heal|\.\.\.).*\n)+")
@@ -27,6 +27,7 @@ def _command_row(kind: FaultKind) -> str:
         "--jitter": kind.amount and kind.amount.jitter,
         "--part": kind.parts,
         "--hidden": kind.parts,
+        "--keys": kind.name == LOSE_WRITES,
         "--for": kind.has_duration,
     }
     flags = [*(flag for flag, has in offered.items() if has), "--yes", "--dry-run", "--name"]

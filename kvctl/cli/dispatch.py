@@ -1,7 +1,7 @@
 """Runs a command line: from its words to the exit code.
 
-Promises: every failure is told once, on stderr. `kvctl get KEY` never loads typer. Never: raises an
-exception. `kvctl shell` runs many lines with it, one after the other.
+Promises: every failure is told once, on stderr. A plain `get`, `put` or `delete` never loads typer.
+Never: raises an exception. `kvctl shell` runs many lines with it, one after the other.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ def run(argv: list[str], tree: Any = None, shared: Shared | None = None) -> int:
     as_json = wants_json(argv)
     shared = shared or Shared()
     try:
-        if plain_get(argv):
-            return read(argv[1:], shared)
+        if is_plain(argv):
+            return run_plain(argv[0], argv[1:], shared)
         from kvctl.cli.line.tree import invoke
 
         code = invoke(argv, shared, tree)
@@ -65,21 +65,31 @@ def fitting(advice: str, shared: Shared) -> str:
     return advice
 
 
-def plain_get(argv: list[str]) -> bool:
-    """Whether this is `kvctl get KEY...` without any option.
+def is_plain(argv: list[str]) -> bool:
+    """Whether this is `get KEY...`, `put KEY VALUE` or `delete KEY...` without any option.
 
     That needs no parser, and loading typer would take a third of its time.
     """
-    return len(argv) > 1 and argv[0] == "get" and not any(word[:1] == "-" for word in argv)
+    if len(argv) < 2 or any(word[:1] == "-" for word in argv):
+        return False
+    return argv[0] in ("get", "delete") or (argv[0] == "put" and len(argv) == 3)
 
 
-def read(keys: list[str], shared: Shared) -> int:
-    """Carry out `kvctl get KEY...`."""
-    from kvctl.cli.keys.get import show_values
-
+def run_plain(name: str, words: list[str], shared: Shared) -> int:
+    """Carry out a command line that `is_plain`."""
     ctl = Ctl(shared)
     try:
-        show_values(ctl, keys)
+        if name == "get":
+            from kvctl.cli.keys.get import show_values
+
+            show_values(ctl, words)
+        else:
+            from kvctl.cli.keys.write import delete_plainly, put_plainly
+
+            if name == "put":
+                put_plainly(ctl, *words)
+            else:
+                delete_plainly(ctl, words)
         sys.stdout.flush()
     except BrokenPipeError:
         return BROKEN_PIPE

@@ -210,9 +210,12 @@ class Written:
         *,
         register: bool = False,
         db: int = 0,
+        found: bool | None = None,
     ) -> None:
         self.key = key
         self.db = db
+        self.found = found
+        """Of a delete: whether the nodes that answered had a value. None if that is not known."""
         self.acked = acked
         self.w = w
         self.story = story

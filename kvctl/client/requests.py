@@ -395,7 +395,14 @@ def written_of(call: Call) -> Written:
         past[call.ask.author] = call.ask.number
     strong = outcome.register or call.ask.mode == STRONG
     return Written(
-        call.ask.key, outcome.acked, outcome.w, past, outcome.story, register=strong, db=call.ask.db
+        call.ask.key,
+        outcome.acked,
+        outcome.w,
+        past,
+        outcome.story,
+        register=strong,
+        db=call.ask.db,
+        found=outcome.found,
     )
 
 

@@ -6,6 +6,8 @@ because a read repairs the differences that are being looked at.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from kvctl.client.blocking import Client
 from kvnode.protocol.requests import Explain, Explained
 from kvnode.protocol.ring import partition_of
@@ -45,3 +47,12 @@ def explain_sides(
     if sides or db is None:
         return sides or [client.admin.explain(key)]
     return [client.admin.ask(Explained, lambda rid, ms: Explain(rid, key, ms, db))]
+
+
+def see_the_same(sides: Sequence[Explained]) -> bool:
+    """Whether all answers have heard the same from the same nodes: then the network is not split."""
+    heard = {
+        frozenset((copy.node, copy.state) for copy in (*side.replicas, *side.hints))
+        for side in sides
+    }
+    return len(heard) <= 1

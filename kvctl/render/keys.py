@@ -30,6 +30,12 @@ MIN_VALUE = 10
 """How many cells a value has at least, however narrow the terminal."""
 KIND_CELLS = 13
 """The cells of the column that tells registers from plain keys, and of the space around it."""
+FOUND = {
+    True: "found a value",
+    False: "found no value on the nodes that answered",
+    None: "whether the key had a value is not known",
+}
+"""What a delete says of its key."""
 MODE_NAMES = {number: name for name, number in MODES.items()}
 
 
@@ -158,7 +164,11 @@ def written_view(command: str, written: Written, *, best_effort: bool) -> View:
         data["condition"] = "best_effort"
     row = (show(written.key), str(written.acked), str(written.w), written.context)
     table = Table(("KEY", "ACKED", "W", "CONTEXT"), (row,), frozenset({"ACKED", "W"}))
-    return View(command, data, table, brief=receipt(written))
+    brief = receipt(written)
+    if command == "delete":
+        data["found"] = written.found
+        brief = f"ok  {FOUND[written.found]}; {brief.removeprefix('ok  ')}"
+    return View(command, data, table, brief=brief)
 
 
 def holders(story: m.Story | None) -> list[str]:

@@ -594,6 +594,9 @@ class Written(Wire, frozen=True, tag=22):
     unreplaced: Token = b""
     """Of a blind write with a name: versions that it may have to replace. A sender that still waits
     begins a `second_round`."""
+    found: bool | None = None
+    """Of a delete: whether the owners that answered had a value. None if that is not known: the node
+    is older, it has read no other owner, or an earlier attempt may have removed the value."""
 
 
 class Failed(Wire, frozen=True, tag=23):

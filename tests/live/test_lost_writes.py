@@ -132,7 +132,7 @@ def test_one_writer_is_warned_and_two_make_siblings(
     """`explain` shows both sides meanwhile, also one that has only hints."""
     key = f"seat:{owners_cut_off}"
     monkeypatch.setenv("KVCTL_HOME", str(ctl.home))
-    monkeypatch.setattr("kvctl.cli.keys.values.NOTICE_GATHER_MS", 600)
+    monkeypatch.setattr("kvctl.cli.keys.write.NOTICE_GATHER_MS", 600)
     monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
 
     def notice(value: str, via: str, writer: str | None = None) -> str:

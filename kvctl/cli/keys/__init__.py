@@ -5,7 +5,8 @@ said on stderr, with the key.
 
     values.py        get, put, delete, exists, cp and explain
     get.py           what `get` does. It needs no typer, so that `kvctl get KEY` starts quickly
-    largevalues.py   its output of a stream, or of a collection of more than 1 MB
+    write.py         the same for `put` and `delete`
+    largevalues.py   the output of `get` for a stream, or of a collection of more than 1 MB
     change.py        incr, ttl, expire and edit, which read a value and write it again
     convert.py       convert, which gives keys mode `strong`
     scan.py          scan and watch

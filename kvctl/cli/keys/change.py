@@ -19,7 +19,8 @@ import msgspec
 import typer
 
 from kvctl.cli.keys.options import KeyArg, KeyMode
-from kvctl.cli.keys.values import only_value, show_receipt
+from kvctl.cli.keys.values import only_value
+from kvctl.cli.keys.write import show_receipt
 from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.cli.line.words import Usage, key_mode, seconds
 from kvctl.client.blocking import put_step

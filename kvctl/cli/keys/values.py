@@ -1,15 +1,14 @@
 """The commands about keys that read or write whole values: get, put, delete, exists, cp, explain.
 
 Promises: stdout has the data and nothing else. On a terminal, characters that it would obey are
-escaped. Never: chooses between siblings. `get.py` has what `get` does.
+escaped. Never: chooses between siblings. `get.py` and `write.py` have what needs no typer.
 """
 
 from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -33,30 +32,31 @@ from kvctl.cli.keys.options import (
 )
 from kvctl.cli.keys.tables import show_item
 from kvctl.cli.keys.why import copies_of
+from kvctl.cli.keys.write import (
+    delete_all,
+    note_replaced_across_split,
+    refuse_nodes,
+    show_deleted,
+    show_receipt,
+)
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, key_bytes
 from kvctl.cli.line.consent import would
 from kvctl.cli.line.words import Usage, count, key_mode, some_seconds
 from kvctl.client.blocking import fetch_in_detail, get_many_in_detail, scan_keys
-from kvctl.client.errors import Conflict, Invalid, KvError, include_doubt
+from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item, NotFound
 from kvctl.effects import Changes, Destroys, Parameters, Reads
-from kvctl.output import suggest
 from kvnode.config import PAIR_BYTES_CEILING
 from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.requests import NO_VALUES
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable
 
-    from kvctl.client.items import Written
     from kvctl.output import Object
 
 VALUE_BYTES_READ = 64 * 1024 * 1024
 """How many bytes are read as one value. A node takes far less, and its refusal names both sizes."""
-NOTICE_GATHER_MS = 150
-"""How long an owner waits for the others when a put looks for a network partition."""
-CHUNK = 512
-"""How many keys are deleted in one batch."""
 
 
 def register(app: typer.Typer) -> None:
@@ -153,22 +153,8 @@ def put(
         story=True,
     )
     show_receipt(ctl, "put", written, explain, judged=if_absent or if_match is not None)
-    if sys.stderr.isatty() and not (context or if_match or siblings):
+    if not (context or if_match or siblings):
         note_replaced_across_split(ctl, written)
-
-
-def note_replaced_across_split(ctl: Ctl, written: Written) -> None:
-    """Say why a put makes no sibling of a value that its coordinator could not reach."""
-    from kvctl.operate.replicas import explain_sides
-    from kvctl.render.explain import replaced_across_split
-
-    story = written.story
-    if story is None or written.register:
-        return
-    with suppress(KvError):  # the write has succeeded
-        sides = explain_sides(ctl.client(), written.key, gather_ms=NOTICE_GATHER_MS, fallbacks=True)
-        if notice := replaced_across_split(sides, story.coordinator):
-            ctl.note(notice)
 
 
 def refuse_contradiction(**options: str | bool | None) -> None:
@@ -200,16 +186,6 @@ def given_value(value: str | None, file: str | None) -> bytes:
     return raw
 
 
-def show_receipt(
-    ctl: Ctl, name: str, written: Written, explain: bool = False, judged: bool = False
-) -> None:
-    """Print who has a write, and who keeps it for whom."""
-    from kvctl.render.keys import written_view
-
-    ctl.show(written_view(name, written, best_effort=judged and not written.register))
-    ctl.heard(written.story, explain=explain)
-
-
 def delete(
     ctl: Ctl,
     keys: Annotated[
@@ -230,7 +206,8 @@ def delete(
 ) -> None:
     """Delete keys.
 
-    Without --context, this deletes every version that R replicas hold.
+    Without --context, this deletes every version that R replicas hold. It says whether it found a
+    value, and exits with 0 either way. A key is never a pattern.
     """
     mode, w = key_mode(mode), count(w, "w")
     refuse_contradiction(context=context, if_match=if_match)
@@ -240,7 +217,8 @@ def delete(
         from kvctl.output import tally
 
         refuse_nodes(keys, yes=yes)
-        return would(ctl, "delete", f"delete {tally(len(keys), 'key')}", ())
+        what = f"delete {tally(len(keys), 'key')} (the dry run has not looked for values)"
+        return would(ctl, "delete", what, ())
     if prefix is not None or not keys or len(keys) > 1:
         if context or if_match or via or explain:
             raise Usage("--context, --if-match, --via and --explain need a single key")
@@ -253,7 +231,7 @@ def delete(
     written = ctl.writer(as_).delete(
         key_bytes(keys[0]), w=w, mode=mode, context=context, if_match=if_match, via=via, story=True
     )
-    return show_receipt(ctl, "delete", written, explain, judged=if_match is not None)
+    return show_deleted(ctl, written, explain, judged=if_match is not None)
 
 
 def delete_question(given: Parameters) -> str:
@@ -284,59 +262,6 @@ def delete_prefix(
     if not report():
         ctl.note("no node has recorded this deletion in its audit log")
     return delete_all(ctl, found, w, None, writer, report=report)
-
-
-def refuse_nodes(keys: Sequence[str], *, yes: bool) -> None:
-    """Raise `Usage` for `delete node n1`, whose user means a node. With `yes` these are keys."""
-    from kvctl.cli.line.aliases import NO_KEYS
-
-    if len(keys) > 1 and not yes and NO_KEYS.get(keys[0]) == NO_KEYS["node"]:
-        raise Usage(
-            f"this would delete the keys {' and '.join(map(repr, keys[:2]))}, and no node",
-            suggest("kvctl cluster leave {}, or --yes for the keys", keys[1]),
-        )
-
-
-def delete_all(
-    ctl: Ctl,
-    found: list[bytes],
-    w: str | None,
-    mode: str | None,
-    writer: str | None = None,
-    *,
-    blind: bool = False,
-    report: Callable[[int], object] | None = None,
-) -> None:
-    """Delete keys in batches.
-
-    If this is done `blind`, nobody has read the keys: they may have had no value. Raises the first
-    error after all of them were tried. `report` gets the number of deleted keys.
-    """
-    from kvctl.output import Table, View, show, tally
-
-    client, begun = ctl.writer(writer), time.monotonic()
-    errors: list[tuple[str | bytes, KvError]] = []
-    for batch in (found[i : i + CHUNK] for i in range(0, len(found), CHUNK)):
-        told = client.delete_many(batch, w=w, mode=mode)
-        errors += [(k, error) for k, error in told.items() if isinstance(error, KvError)]
-    if report is not None:
-        report(len(found) - len(errors))
-    figures: Object = {
-        "deleted": len(found) - len(errors),
-        "failed": len(errors),
-        "took_ms": round((time.monotonic() - begun) * 1000),
-    }
-    table = Table(("DELETED", "FAILED", "TOOK_MS"), (tuple(map(str, figures.values())),))
-    brief = f"ok  deleted {tally(figures['deleted'], 'key')}"
-    if blind:
-        brief += "; whether they had values is not known"
-    ctl.show(View("delete.many", figures, table, brief=None if errors else brief))
-    if errors:
-        key, error = errors[0]
-        include_doubt(error, (other for _, other in errors))
-        outcome = "may not have been" if error.applied == "maybe" else "were not"
-        error.message = f"{len(errors)} keys {outcome} deleted; '{show(key)}': {error.message}"
-        raise error
 
 
 def exists(ctl: Ctl, keys: Keys, r: R = None, mode: KeyMode = None) -> None:

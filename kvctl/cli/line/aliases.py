@@ -10,6 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 from difflib import get_close_matches
 from typing import Any
 
+from kvctl.cli.commands import place_of_command
 from kvctl.cli.line.words import Usage
 
 SAME: dict[str, tuple[str, ...]] = {
@@ -31,6 +32,9 @@ SAME: dict[str, tuple[str, ...]] = {
 }
 """What another word stands for."""
 
+ALONE = {"ring": "show", "hints": "ls", "repair": "status"}
+"""The command that a group stands for if none is named. Each only shows the state."""
+
 INSTEAD = {
     "append": "kvctl edit KEY",
     "rename": "kvctl cp FROM TO, then kvctl delete FROM",
@@ -50,6 +54,8 @@ INSTEAD = {
     "bigkeys": "kvctl activity --largest",
     "monitor": "kvctl watch --prefix P, or kvctl events --watch",
     "subscribe": "kvctl watch KEY",
+    "console": "kvctl dashboard",
+    "tui": "kvctl dashboard",
     "exec": "kvctl shell",
     "apply": "kvctl import FILE for keys, or kvctl cluster plan for members",
     "scale": "kvctl node add, or kvctl autoscale",
@@ -146,15 +152,16 @@ def translated(argv: list[str], at: int) -> list[str]:
     for typed in (" ".join([word, *rest[:1]]), word):
         if typed in INSTEAD:
             raise Usage(f"kvctl has no command {typed!r}", INSTEAD[typed])
-    if word not in SAME:
-        return [*argv[:at], word, *rest]
+    words = SAME.get(word, (word,))
+    if words[0] in ALONE and place_of_command(rest) is None and not {"-h", "--help"} & {*rest}:
+        words = (*words, ALONE[words[0]])
     if word == "incrby":  # redis-cli: incrby KEY N
         rest = rest[1:] + rest[:1]
     elif word == "persist":  # redis-cli: persist KEY
         rest = [*rest, "never"]
     elif word in ("keys", "ls"):  # `cart:*` is the prefix `cart:`
         rest = [each if each.startswith("-") else each.removesuffix("*") for each in rest]
-    return [*argv[:at], *SAME[word], *rest]
+    return [*argv[:at], *words, *rest]
 
 
 def instead_of(command: str, option: str, argv: Sequence[str]) -> str:

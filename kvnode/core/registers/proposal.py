@@ -125,6 +125,7 @@ def meets_eventual_key(one: Round, current: Record) -> bool:
 
 
 def _made(one: Round, ask: Put, current: Record, choice: Choice) -> Record | Failure:
+    one.found = None  # the attempt that was chosen may have met another value
     if choice.under is not None:
         one.reply = one.proposals[choice.under]
     elif ask.function:
@@ -146,6 +147,8 @@ def _next(local: Local, one: Round, ask: Put, current: Record, writes: bytes) ->
         version, one.reply = effect_of(
             one.writes if one.riders else (ask,), current, ballot, wall, limit, local.functions
         )
+    if not ask.function and ask.value is None:
+        one.found = bool(current) and current[0].value is not None
     if version is None:
         if ask.retry:
             # Its id stays nowhere, so an earlier attempt may still come and find another value.

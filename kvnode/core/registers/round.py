@@ -121,6 +121,8 @@ class Round(Struct, gc=False):
     """When it has waited long enough for that one."""
     needs_prepare: bool = False
     """Whether its next step is a Prepare, whatever this node's own register says."""
+    found: bool | None = None
+    """Of a plain delete: whether the register had a value. None if it was found made already."""
 
     def learn(self) -> None:
         """Take the latest value of the owners that have promised. Those without a vote here have the
@@ -244,6 +246,8 @@ class Round(Struct, gc=False):
             None if self.answers is None else self.story(local),
             reply,
             True,
+            b"",
+            self.found,
         )
 
     def failed(self, local: Local, failure: Failure) -> Failed:

@@ -20,6 +20,7 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.requests.combining import Combiner
@@ -193,7 +194,10 @@ class PutBatches:
         for client, ask, mint, _ in batch.puts:
             made = mint.version
             past = with_name(made.past, ask) if ask.retry else made.past
-            send(client, Written(ask.rid, epoch, w, w, made.actor, made.time, past))
+            reply = Written(ask.rid, epoch, w, w, made.actor, made.time, past)
+            if mint.found is not None:
+                reply = replace(reply, found=mint.found)
+            send(client, reply)
         local.latency.record(int((local.now - batch.started) * 1000), len(batch.puts))
         local.counters["puts"] += len(batch.puts)
 

@@ -367,6 +367,8 @@ class PutQuorum(Quorum, kw_only=True, gc=False):
     """Fallbacks that keep their hints, and count only if the owners turn out to be too few."""
     beside: Record = ()
     """Versions that stand beside this one, here or at owners who have voted (`replacing.py`)."""
+    found: bool | None = None
+    """As in `Mint`."""
 
 
 def put_quorum(
@@ -388,4 +390,5 @@ def put_quorum(
         condition="best_effort" if ask.condition != Condition.NONE else "",
         request=ask,
         beside=mint.held.record() if mint.siblings > 1 else (),
+        found=mint.found,
     )

@@ -13,7 +13,7 @@ import msgspec
 
 from kvnode import config
 from kvnode.core.values.echoes import met
-from kvnode.core.values.versions import Mint, covers, live
+from kvnode.core.values.versions import Held, Mint, covers, live
 from kvnode.protocol import causes
 from kvnode.protocol.context import join
 from kvnode.protocol.failures import Failure
@@ -85,6 +85,18 @@ def reads_first(ask: Put) -> bool:
     if ask.others:
         return True  # in place of a second round, which would replace them
     return ask.mode == QUORUM or (ask.value is None and ask.mode == EVENTUAL)
+
+
+def delete_finds(own: Held | None, seen: Record | None, wall: int) -> bool | None:
+    """Whether a delete has found a value: in this node's copy, or among the owners that it has read.
+
+    None if it has read none, because one empty copy says too little.
+    """
+    if own is not None and live(own.record(), wall):
+        return True
+    if seen is None:
+        return None
+    return bool(live(seen, wall))
 
 
 def stored_meta(ask: Put) -> int:

@@ -42,6 +42,7 @@ from kvnode.core.requests.replacing import (
 )
 from kvnode.core.requests.rules import (
     condition_problem,
+    delete_finds,
     late,
     mint_problem,
     needed_w,
@@ -82,6 +83,7 @@ from kvnode.protocol.types import (
     Millis,
     NodeId,
     Past,
+    Record,
     WallMillis,
     decode_record,
 )
@@ -211,7 +213,7 @@ class Writer:
         assert not problem
         if read.held is not None:
             self._reads.take_in(ask.key, read.held)
-        return self._write(read.client, ask, peers, need, past, read.started)
+        return self._write(read.client, ask, peers, need, past, read.started, seen=record)
 
     # ---- minting ---------------------------------------------------------------------------
 
@@ -225,8 +227,11 @@ class Writer:
         started: Millis,
         *,
         owned: bool = True,
+        seen: Record | None = None,
     ) -> None:
-        """Make the version, keep it here, and send it to the other owners."""
+        """Make the version, keep it here, and send it to the other owners. `seen`: what R owners
+        had, if they were read.
+        """
         outbox = self._outbox
         try:
             held = outbox.read(ask.key) if owned else self._keeper.record(ask.key)
@@ -236,6 +241,8 @@ class Writer:
         mint = self._mint(client, ask, held, past, owned=owned)
         if mint is None:
             return None
+        if ask.value is None and not mint.repeated:
+            mint = replace(mint, found=delete_finds(held, seen, self._local.cluster_wall))
         # Only a version that has replaced no value can be taken back.
         first = held is None or not (held.live_bytes or ask.context or mint.repeated)
         if mint.repeated and ask.follow and mint.version.value is not None and not ask.context:
@@ -478,6 +485,7 @@ class Writer:
             past=with_name(version.past, ask) if ask.retry else version.past,
             story=self.ledger.story(quorum),
             unreplaced=left,
+            found=quorum.found,
         )
         local.latency.record(int((local.now - quorum.started) * 1000))
         local.counters["puts"] += 1

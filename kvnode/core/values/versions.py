@@ -271,6 +271,8 @@ class Mint(Struct, frozen=True, gc=False):
     """An earlier attempt at this write had already been applied, and nothing is new. `version` is
     what that attempt made. If it has been overwritten since, the version's dot is the name of the
     write instead."""
+    found: bool | None = None
+    """Of a client's delete: what its reply says in `Written.found`. The writer sets it."""
 
 
 Settled = Callable[[], WallMillis]

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.cli.keys.convert import convert
-from kvctl.cli.keys.values import delete_all
+from kvctl.cli.keys.write import delete_all
 from kvctl.client.errors import Conflict, Indeterminate, Unavailable
 
 
