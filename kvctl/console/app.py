@@ -123,7 +123,8 @@ class Console(ActingApp):
         """Roles change while the nodes run, and nodes restart with other flags."""
         while True:
             with suppress(KvError):
-                self.permissions = await self.asker.ask(permissions_of) or self.permissions
+                answer = await self.asker.ask(permissions_of)
+                self.permissions = answer or self.permissions
             only_reads = self.permissions.role is Role.READ
             self.state.reader = self.permissions.identity if only_reads else ""
             self._renew()

@@ -417,7 +417,7 @@ _ROWS = (
         "random prefix and expire after 10 to 20 minutes. No other key is touched.",
         question="Write test keys that expire, and make {0} miss writes without a hint.",
         result="{0} was made to miss writes; see Merkle repair",
-        examples=("n2", "n2 --keys 100000", "n2 --dry-run"),
+        examples=("n2", "n2 --keys 100000 --dry-run"),
     ),
     FaultKind(
         name=LAG,
