@@ -16,6 +16,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from tests.conftest import eventually
+from tests.harness.cases import some
 from tests.suites.servers import HOST, run
 
 LIMIT, CALLS = 150, 25
@@ -56,7 +57,7 @@ def test_a_limit_through_three_nodes_is_exact_and_gives_no_error(nodes, strategy
     assert hits(nodes, strategy, kills=False) == {True: LIMIT, False: 12 * CALLS - LIMIT}
 
 
-@pytest.mark.parametrize("strategy", STRATEGIES)
+@pytest.mark.parametrize("strategy", some(STRATEGIES, "moving-window"))
 def test_a_limit_holds_while_a_node_is_killed(nodes, strategy) -> None:
     """Only calls that ended in an error may have used up the limit without being let in."""
     try:

@@ -19,6 +19,7 @@ import pytest
 
 from tests.apps.dynamodb_apps import PROGRAMS, resource
 from tests.conftest import eventually
+from tests.harness.cases import some
 from tests.suites.servers import HOST, run
 from tests.tables.shapes import definition, index
 from tools.live.aws import client_environment
@@ -109,7 +110,7 @@ def test_a_program_runs(ports, program):
     program(f"http://{HOST}:{ports[0]}", f"app-{secrets.token_hex(4)}")
 
 
-@pytest.mark.parametrize("program", PROGRAMS)
+@pytest.mark.parametrize("program", some(PROGRAMS, next(iter(PROGRAMS))))
 def test_a_program_runs_while_its_node_is_killed_under_load(nodes, ports, program):
     killed = threading.Lock()
 

@@ -84,8 +84,17 @@ def subscribers_disconnected(ports: list[int]):
         pass  # confirmed, so the nodes no longer count each other's old subscriptions
 
 
-@pytest.mark.parametrize("kills", [False, True], ids=["whole", "killed"])
-@pytest.mark.parametrize("program", PROGRAMS, ids=lambda p: f"{p.language}-{p.name}-{p.door}")
+def cases():
+    """Each kill costs a restart, so only one program of each kind and port has it without `TEST_ALL`."""
+    killed = {(program.kind, program.door): program for program in PROGRAMS}.values()
+    for program in PROGRAMS:
+        name = f"{program.language}-{program.name}-{program.door}"
+        yield pytest.param(program, False, id=f"{name}-whole")
+        marks = () if program in killed else pytest.mark.slow
+        yield pytest.param(program, True, id=f"{name}-killed", marks=marks)
+
+
+@pytest.mark.parametrize(("program", "kills"), [*cases()])
 def test_a_program_runs_as_its_docs_show(nodes, program, kills) -> None:
     reached = []
     ports = nodes.ports(program.door)[::2]

@@ -25,6 +25,8 @@ NOT_DRAWN = {
     "test_tombstones_and_expired_values_leave_every_disk": "it waits for two minutes",
     "test_a_story_keeps_its_claims[tour]": "it takes minutes",
     "test_on_a_terminal_the_viewer_gets_the_controls": "it takes two minutes",
+    "test_random_keys_do_not_end_the_console": "it takes minutes",
+    "test_every_pair_of_features_that_can_meet": "it takes minutes",
     "test_a_store_that_is_no_register_fails[reads_do_not": "it takes minutes",
 }
 """A part of a case's name -> why it is left to its own target, or to `make test-all`."""

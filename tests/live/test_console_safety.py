@@ -19,6 +19,7 @@ from kvctl.cli.programs.shell import Lines
 from kvctl.client.errors import Refused
 from kvctl.console.actions import Action, Outcome
 from kvctl.target import named_target
+from tests.harness.cases import later
 from tests.harness.kvctl.commandlines import every_line
 from tests.harness.kvctl.consolefuzz import any_bytes, any_value
 from tests.harness.kvctl.tmux import Tmux
@@ -89,8 +90,9 @@ def test_a_read_only_console_changes_nothing_whichever_command_or_alias_is_typed
     assert state_of(here) == before
 
 
-@pytest.mark.parametrize("seed", [int(os.environ.get("SEED", "1"))])
-def test_two_thousand_random_keys_do_not_end_the_console(here, seed):
+@pytest.mark.parametrize("presses", [300, *later(2_000)])
+def test_random_keys_do_not_end_the_console(here, presses):
+    seed = int(os.environ.get("SEED", "1"))
     here.up(3, "-q", "16")
     rng = Random(seed)
     with named_target("local").client(30) as client:
@@ -101,14 +103,16 @@ def test_two_thousand_random_keys_do_not_end_the_console(here, seed):
     async def press_all():
         async with app.run_test(size=(120, 36)) as pilot:
             app.exit = lambda *_, **__: None  # the palette and the prompt can quit
-            for number in range(2_000):
+            for number in range(presses):
                 await pilot.press(rng.choice(KEYS))
                 seen.add(type(app.screen).__name__)
                 if number % 40 == 0:
                     app.post_message(events.Paste(os.fsdecode(any_bytes(rng))))
                 if number % 100 == 0:  # chance alone would seldom get this far
                     await pilot.resize_terminal(*rng.choice(((80, 24), (120, 36), (40, 12))))
-                    await pilot.press("escape", "escape", "escape", "9", "down", "enter", "e")
+                    for key in ("escape", "escape", "escape", "A", "9", "down", "enter", "e"):
+                        await pilot.press(key)
+                        seen.add(type(app.screen).__name__)
                 assert app.is_running and app._exception is None, f"seed {seed}, key {number}"
             del app.exit
 

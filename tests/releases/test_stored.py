@@ -39,8 +39,23 @@ from tests.releases.layouts import RELEASES
 from tools.live.procs import Cluster, free_ports
 
 EACH_RELEASE = pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
-ARCHIVES = [archive for release in RELEASES for archive in sorted(release.glob("*.tar.xz"))]
 NODES = ("n1", "n2", "n3", "n4")
+LAST_OF_FORMAT = {
+    json.loads((release / "manifest.json").read_text())["format"]: release for release in RELEASES
+}
+
+
+def stored_case(release: Path, name: str, *values: object) -> object:
+    """A case for a file of a release. Of two releases with the same formats, one is left to `TEST_ALL`."""
+    marks = () if release in LAST_OF_FORMAT.values() else pytest.mark.slow
+    return pytest.param(release / name, *values, id=f"{release.name}-{name}", marks=marks)
+
+
+ARCHIVES = [
+    stored_case(release, archive.name)
+    for release in RELEASES
+    for archive in sorted(release.glob("*.tar.xz"))
+]
 
 
 def written(release: Path, engine: str = "sqlite") -> dict[str, Any]:
@@ -92,7 +107,7 @@ def tombstones(engine: Engine, keys: dict[str, Any]) -> Iterator[str]:
             yield key
 
 
-@pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: f"{path.parent.name}-{path.name}")
+@pytest.mark.parametrize("archive", ARCHIVES)
 def test_the_cluster_of_a_release_starts_with_all_its_data(archive: Path, kvctl: Kvctl) -> None:
     """`kvctl up` on its home: values, siblings, registers, expiries, hashes, flags, tombstones and
     hints are there, n4 has what it missed, and the contexts of that time still match.
@@ -178,7 +193,7 @@ def test_the_export_of_a_release_imports(release: Path, kvctl: Kvctl, tmp_path: 
 
 
 FILES = [
-    pytest.param(release / name, command, id=f"{release.name}-{name}")
+    stored_case(release, name, command)
     for release in RELEASES
     if (release / "files.json").exists()
     for name, command in (
