@@ -110,14 +110,15 @@ class Kvctl:
         forks = self._forked and words[:1] in (["up"], ["node"], ["fault"])
         return Ran(*warm().run(words, self.env | env, stdin, COMMAND_S, forks_nodes=forks))
 
-    def up(self, nodes: int = 3, *flags: str, forked: bool = True) -> Ran:
+    def up(self, nodes: int = 3, *flags: str, forked: bool = True, first: int = 0) -> Ran:
         """A cluster on ports that nobody else gets, with some to spare for nodes that are added.
-        Unless its nodes are `forked`, kvctl starts them in its own way, now and later.
+        Unless its nodes are `forked`, kvctl starts them in its own way, now and later. `first` is the
+        first of ports that the test has reserved.
         """
         self._forked = forked
         fronts = "--fronts" in flags
         beside = DOOR_PORTS if fronts else ()
-        first = free_ports(nodes + SPARE, in_a_row=True, beside=beside)[0]
+        first = first or free_ports(nodes + SPARE, in_a_row=True, beside=beside)[0]
         doors = () if fronts else ("--no-fronts",)
         ran = self("up", "--nodes", str(nodes), "--base-port", str(first), *doors, *flags)
         assert ran.code == 0, ran.errors

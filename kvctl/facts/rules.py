@@ -55,10 +55,23 @@ from kvctl.facts.thresholds import (
 )
 from kvctl.facts.tombstones import has_many_tombstones, tombstones_text
 from kvctl.output import natural_list, show, suggest, tally
-from kvnode.config import CLOCK_AHEAD_MAX_MS, MUST_AGREE, SHOULD_AGREE, Settings, keystate
+from kvnode.config import (
+    CLOCK_AHEAD_MAX_MS,
+    MUST_AGREE,
+    OVERSIZED_LATELY_MS,
+    SHOULD_AGREE,
+    Settings,
+    keystate,
+)
 from kvnode.protocol.annotations import under_replicated
-from kvnode.protocol.checks import depends_on_one_rack, repair_age, unbalanced_members
+from kvnode.protocol.checks import (
+    depends_on_one_rack,
+    pinned_wal_bytes,
+    repair_age,
+    unbalanced_members,
+)
 from kvnode.protocol.legacy.failures import rejects_scopes
+from kvnode.protocol.reports import OVERSIZED_NATIVE
 from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.ring import majority
 
@@ -86,6 +99,7 @@ HELP = {
     "keys": "put the right files on the nodes, and send each a SIGHUP",
     "sizes": RAISE_LIMIT,
     "damage": "kvctl repair scrub",
+    "wal": "end the program that has log.db open; lsof names it",
 }
 """What to do next where a rule does not hold, unless the rule itself names something better."""
 STRAYS_NAMED = 10
@@ -150,7 +164,7 @@ def findings(
         _damage,
     )
     found = [*(rule(cluster) for rule in rules), *_racks(cluster)]
-    found += [*_copies(cluster), *_maintenance(cluster)]
+    found += [*_wal(cluster), *_copies(cluster), *_maintenance(cluster)]
     advised = []
     for finding in found:
         advice = "" if finding.state == OK else finding.next or HELP[finding.rule]
@@ -572,10 +586,24 @@ def _without_scopes(cluster: ClusterReport) -> list[str]:
 
 
 def _sizes(cluster: ClusterReport) -> Finding:
-    """Writes of Redis and memcached clients that were too large. Libraries tend to hide that."""
-    if text := oversized_text(reports_of(cluster)):
+    """Writes that were too large. Libraries tend to hide that, and a node forgets it when it stops."""
+    reports = reports_of(cluster)
+    if text := oversized_text(reports):
         return Finding("sizes", WARN, f"{text}; a cache may serve old values")
-    return Finding("sizes", OK, "no recent write was too large")
+    counts_all = all(OVERSIZED_NATIVE in report.counters for report in reports)
+    writes = "write" if counts_all else "Redis or memcached write"
+    counted_ms = min(OVERSIZED_LATELY_MS, *(report.uptime_ms for report in reports))
+    text = f"the nodes that answer refused no {writes} as too large in the last {span(counted_ms)}"
+    return Finding("sizes", OK, text)
+
+
+def _wal(cluster: ClusterReport) -> list[Finding]:
+    """Logs whose WAL grows, because another program reads them. Nothing where none does."""
+    pinned = [(r.id, pinned_wal_bytes(r)) for r in reports_of(cluster) if pinned_wal_bytes(r)]
+    if not pinned:
+        return []
+    sizes = natural_list(f"{size(amount)} on {node}" for node, amount in pinned)
+    return [Finding("wal", WARN, f"an open read of log.db makes its WAL grow: {sizes}")]
 
 
 def _differing(values: Mapping[Any, object]) -> str:

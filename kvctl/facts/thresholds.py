@@ -59,7 +59,10 @@ def oversized_text(reports: Iterable[NodeReport]) -> str:
         counts.update({view.prefix: view.count for view in report.oversized})
     if not counts:
         return ""
-    named = [f"{show(prefix)}* ({count:,})" for prefix, count in counts.most_common(PREFIXES_NAMED)]
+    named = [
+        f"{show(prefix)}* ({count:,})" if prefix else f"from kvctl or the Python client ({count:,})"
+        for prefix, count in counts.most_common(PREFIXES_NAMED)
+    ]
     more = ", ..." * (len(counts) > PREFIXES_NAMED)
     return f"max_pair_bytes has refused {tally(counts.total(), 'write')}: {', '.join(named)}{more}"
 

@@ -118,6 +118,11 @@ def write_copies(
                 by_mode.setdefault("strong", {})[key] = (whole,)
         elif len(copy.content) > 1 and (refusal := _siblings_refusal(client, key, copy.content)):
             results[key] = refusal.about(key)
+        elif _needs_pages(client, key, copy, options):
+            # A put would be refused, and `kvctl check` would warn of that.
+            results[key] = _write_parts(client, key, map(TreePart, copy.content), options)
+            if _is_refused_by_cache(results[key]):
+                by_mode.setdefault("strong", {})[key] = copy.content
         else:
             by_mode.setdefault(options.mode or copy.mode, {})[key] = copy.content
     for mode, values in by_mode.items():
@@ -128,6 +133,17 @@ def write_copies(
                 result = _write_parts(client, key, map(TreePart, values[key]), options)
             results[key] = result
     return results
+
+
+def _needs_pages(client: Client, key: bytes, copy: CopiedValue, options: CopyOptions) -> bool:
+    """Whether a copy is a collection that is too large for one value, and may have pages."""
+    if isinstance(copy.content, PartSpool) or len(copy.content) != 1:
+        return False
+    (value,) = copy.content
+    may_have_pages = (options.mode or copy.mode) == "strong" and options.if_match is None
+    if value.kind == "string" or not may_have_pages:
+        return False
+    return len(key) + len(value.value) > client.admin.welcome().max_pair_bytes
 
 
 def _is_refused_by_cache(result: Written | KvError) -> bool:

@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kvnode.config import Settings, keystate
-from kvnode.protocol.reports import NodeReport
+from kvnode.config import LOG_CHECKPOINT_BYTES, Settings, keystate
+from kvnode.protocol.reports import PINNED_WAL, NodeReport
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.shares import rack_limit, replicas, settled, shares
 from kvnode.protocol.types import NodeId
@@ -23,6 +23,12 @@ OFF_SHARE_IN_GROUPS = 2.001
 REPAIR_WARN_MS = 10 * Settings().repair_interval_ms
 """A partition that was not compared for longer is worth a warning: it has missed ten rounds, so
 something prevents them."""
+
+
+def pinned_wal_bytes(report: NodeReport) -> int:
+    """What a reader keeps in the log's WAL, if it has outlasted two checkpoints; else 0."""
+    pinned = report.counters.get(PINNED_WAL, 0)
+    return pinned if pinned > 2 * LOG_CHECKPOINT_BYTES else 0
 
 
 def is_at_rest(ring: Ring) -> bool:

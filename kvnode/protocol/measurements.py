@@ -54,6 +54,7 @@ class NodeCondition(StrEnum):
     RACKS = "racks"
     HINTS = "hints"
     NEEDS_REPAIR = "needs repair"
+    PINNED_WAL = "wal"
 
 
 def rounded_ms(ms: float) -> float:
@@ -124,6 +125,8 @@ class ClientFigures(Struct, frozen=True, array_like=True):
     """Those that are open at the end. Counted only while the node's connections grow or are refused."""
     cut_off: int = 0
     """Its subscribers that were disconnected because they read too slowly."""
+    causes: dict[str, int] = {}
+    """The error replies to a native client by their cause: `pair_too_large`."""
 
     @property
     def requests(self) -> int:

@@ -23,6 +23,10 @@ RECENT_REQUESTS = "recent_requests"
 RECENT_UNTAGGED, RECENT_PIPELINED = "recent_untagged_commands", "recent_untagged_pipelined"
 """Counters of the last minutes: all requests, and the commands of transactions and of pipelines that
 have committed in one round without a hash tag."""
+OVERSIZED_NATIVE = "oversized_native_writes"
+"""The counter of native clients' writes that were refused for their size. Older nodes lack it."""
+PINNED_WAL = "log_wal_pinned_bytes"
+"""The bytes in the log's WAL that the last checkpoint could not copy, because of a reader."""
 
 
 class PeerView(Struct, frozen=True, array_like=True, gc=False):
@@ -226,10 +230,10 @@ class UnsupportedView(Struct, frozen=True, array_like=True, gc=False):
 
 
 class OversizedView(Struct, frozen=True, array_like=True, gc=False):
-    """Writes of Redis and memcached clients that a node has refused for their size."""
+    """Writes that a node has refused for their size."""
 
     prefix: Annotated[bytes, Meta(max_length=config.OVERSIZED_PREFIX_BYTES)]
-    """How their keys begin."""
+    """How their keys begin. Empty for the writes of native clients."""
     count: int
     last_ms: int
     """When the last one came, by the wall clock of the node."""
@@ -352,7 +356,7 @@ class NodeReport(Struct, frozen=True, array_like=True, gc=False):
     disk_full: bool = False
     """Whether that is so now. Then it is not `writable`, but serves reads and deletes."""
     oversized: tuple[OversizedView, ...] = ()
-    """The writes that its front doors have lately refused for their size."""
+    """The writes that it has lately refused for their size."""
     damage: DamageView = DamageView()
     annotations: Annotations | None = None
     """Null if this node, or the one that passed the report on, is older than 0.5.0."""

@@ -204,6 +204,7 @@ def assemble(
         lambda: transport.doors,
         transport.strangers.views,
         launch.in_force,
+        transport.oversized,
     )
     faults = Injector(
         local, engine, transport, random.Random(secrets.randbits(64)), engine.seem_full

@@ -30,6 +30,7 @@ from kvnode import config
 from kvnode.core.state.outbox import Sends
 from kvnode.core.topology.negotiation import Negotiation
 from kvnode.core.topology.speakers import TO_CALLERS, Speakers
+from kvnode.fronts.common.oversized import OversizedNative
 from kvnode.fronts.ports.ports import MARK, SHARED
 from kvnode.net.dialer import Dialer, new_dealer, tune
 from kvnode.net.resolver import Resolver, look_up
@@ -133,6 +134,7 @@ class Transport:
         """Where clients come in that do not speak our protocol, if they may."""
         self.on_failed: Callable[[ClientLabel, Failed], None] = lambda *_: None
         """Is told of each error that a native client gets."""
+        self.oversized = OversizedNative()
         self.security = security
         self._rekey_at = 0.0
         self._guard = security.protect(self._router, self.counters) if security else None
@@ -579,6 +581,7 @@ class Transport:
         for message in messages:
             if type(message) is Failed and line is not None:
                 self.on_failed(line.sender[0], message)
+                self.oversized.note(message, time.time_ns() // 1_000_000)
         greeting = self._speakers.to_clients
         for frame in encode_batches(greeting, messages, config.CLIENT_BATCH_BYTES):
             try:

@@ -14,8 +14,9 @@ from contextlib import suppress
 import psutil
 
 from kvnode import __version__, config
+from kvnode.fronts.common.oversized import OversizedNative
 from kvnode.protocol.codec import MEMBER_PROTOCOL, OLDEST_PROTOCOL
-from kvnode.protocol.reports import NodeReport, Setting, Stranger
+from kvnode.protocol.reports import OVERSIZED_NATIVE, NodeReport, Setting, Stranger
 from kvnode.protocol.types import NodeId
 from kvnode.shell.doors import Doors
 from kvnode.shell.store import Engine
@@ -53,7 +54,9 @@ class ProcessVitals:
         doors: Callable[[], Doors | None] = lambda: None,
         strangers: Callable[[], tuple[Stranger, ...]] = tuple,
         settings: Callable[[], tuple[Setting, ...]] = tuple,
+        oversized: OversizedNative | None = None,
     ) -> None:
+        self._oversized = oversized or OversizedNative()
         self._engine = engine
         self._transport_counters = counters
         self._doors = doors
@@ -73,6 +76,7 @@ class ProcessVitals:
         """A report with process, disk and engine filled in."""
         stats, doors = self._engine.stats(), self._doors()
         full = bool(self._engine.fullness)
+        oversized = self._oversized.views(time.time_ns() // 1_000_000)
         return NodeReport(
             id=NodeId(""),
             epoch=0,
@@ -99,9 +103,10 @@ class ProcessVitals:
             protocols=(OLDEST_PROTOCOL, MEMBER_PROTOCOL),
             strangers=self._strangers(),
             settings=self._settings(),
-            oversized=doors.oversized.views() if doors is not None else (),
+            oversized=oversized + (doors.oversized.views() if doors is not None else ()),
             counters=stats.counters
             | dict(self._transport_counters)
             | {"speed_probe_us": self._speed.microseconds()}
+            | {OVERSIZED_NATIVE: self._oversized.total}
             | (doors.counters() if doors is not None else {}),
         )

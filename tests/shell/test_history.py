@@ -20,7 +20,7 @@ from kvnode.protocol.messages import Event
 from kvnode.shell.history.archive import FILE, Archive, HistoryRead
 from kvnode.shell.history.cgroup import CpuThrottling
 from kvnode.shell.history.connections import NativeConnections
-from kvnode.shell.history.links import PeerProbes
+from kvnode.shell.history.links import LinkMeter, PeerProbes
 from kvnode.shell.history.process import CpuReading, ProcessMeter
 from kvnode.shell.history.recorder import UNREAD, Recorder
 from kvnode.shell.history.summaries import leading_clients
@@ -202,6 +202,16 @@ def test_a_pause_during_a_sync_is_not_the_time_of_the_disk():
     timer.began = 800
     assert timer.take(pauses) == Timing.of(3, 2 + 3 + 150, 150)
     assert (timer.take(pauses), timer.pending_ms(5_800, pauses)) == (Timing(), 5_000)
+
+
+def test_settings_that_all_nodes_change_together_never_differ():
+    """A peer's digest is a sample old, as after each `kvctl auth new`. One that stays behind differs."""
+    links = LinkMeter(None, None)
+    links._peers["n2"] = probes = PeerProbes()
+    found = []
+    for own, probes.settings in (1, 1), (2, 1), (3, 2), (3, 3), (4, 3), (4, 3), (4, 3):
+        found.append(links.differing(own))
+    assert found == [0, 0, 0, 0, 0, 1, 1]
 
 
 def test_late_lost_and_repeated_probes_are_told_apart():

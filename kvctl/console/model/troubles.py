@@ -59,6 +59,7 @@ WORDING = {
     "settings": ("settings differ", "when you make them equal"),
     "keys": ("credentials need attention", "when you renew the files"),
     "sizes": ("writes are too large", "when you raise max_pair_bytes"),
+    "wal": ("a WAL keeps growing", "when its reader ends"),
     "racks": ("losing a rack costs quorums", "when you spread the nodes"),
     "modes": ("keys have two modes", "when you convert them"),
 }

@@ -81,6 +81,7 @@ CHECKS = (
     PastCheck("copies", "saw partitions with too few copies", harmless=True),
     PastCheck("settings", "had peers with other settings", harmless=True),
     PastCheck("sizes", "reported writes that were too large", harmless=True),
+    PastCheck("wal", "had a reader that made the WAL of log.db grow", harmless=True),
     PastCheck("messages", "reported malformed messages", harmless=True),
     PastCheck("repair age", "had repair paused or overdue", harmless=True),
     PastCheck("disk", "had little free space", harmless=True, measure=_short_of_space),

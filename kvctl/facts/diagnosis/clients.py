@@ -22,6 +22,7 @@ from kvctl.facts.evidence import Evidence, TimeSeries
 from kvctl.output import show, size, tally
 from kvnode import config
 from kvnode.protocol.activity import ClientLabel
+from kvnode.protocol.failures import CAUSES
 from kvnode.protocol.measurements import OTHER_CLIENTS, ClientFigures, NodeSample
 
 COSTLY_MS_PER_S = 50
@@ -225,6 +226,11 @@ def client_errors(timeline: Timeline) -> Iterator[Incident]:
             found.append((label, episode, errors, commands))
     for label, episode, errors, commands in sorted(found, key=lambda each: -each[2].total()):
         kind = show(errors.most_common(1)[0][0])
+        cause = _main_cause(_figures(label, timeline.during(episode, episode.nodes)), errors)
+        advice = f"look for {kind} in that client's log: the reply says why"
+        if cause and CAUSES[cause].hint and "{" not in CAUSES[cause].hint:
+            advice = CAUSES[cause].hint
+        named = f"{kind} ({show(cause)})" if cause else kind
         plot = _plot(timeline, episode, label, lambda each: sum(_errors(each).values()))
         evidence = [
             Evidence(f"{listed(episode.nodes)} replied {ranked(errors)}", "errors", "/s", plot)
@@ -242,13 +248,22 @@ def client_errors(timeline: Timeline) -> Iterator[Incident]:
             episode=episode,
             subjects=(client_name(label),),
             sentence=f"{client_text(label)} {episode.tense('has had', 'had')} "
-            f"{errors.total():,} error replies, mostly {kind}{trigger}",
+            f"{errors.total():,} error replies, mostly {named}{trigger}",
             evidence=tuple(evidence),
             effect=effect,
-            next=f"look for {kind} in that client's log: the reply says why",
+            next=advice,
             independent=kind in MISTAKES,
             harmless=True,
         )
+
+
+def _main_cause(figures: Iterable[ClientFigures], errors: Counter[str]) -> str:
+    """The cause of more than half of these errors; empty if there is none, or it is not known."""
+    for cause, count in added(each.causes for each in figures).most_common():
+        kind = CAUSES[cause].error.name.lower() if cause in CAUSES else ""
+        if 2 * min(count, errors[kind]) > errors.total():
+            return cause
+    return ""
 
 
 def _errors(figures: ClientFigures) -> Counter[str]:

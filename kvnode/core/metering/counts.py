@@ -70,6 +70,7 @@ class ClientUsage:
     """The figures of `ClientFigures`, while they are counted."""
 
     __slots__ = (
+        "causes",
         "commands",
         "connections",
         "cut_off",
@@ -84,6 +85,7 @@ class ClientUsage:
     def __init__(self) -> None:
         self.commands: defaultdict[str, int] = defaultdict(int)
         self.errors: defaultdict[str, int] = defaultdict(int)
+        self.causes: defaultdict[str, int] = defaultdict(int)
         self.deletes = 0
         self.reply_bytes = 0
         self.rows = 0

@@ -19,6 +19,7 @@ from kvnode.protocol import causes, events
 from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.reports import OversizedView
+from kvnode.protocol.requests import Failed
 from kvnode.protocol.transactions import SCRIPT
 from kvnode.protocol.types import WallMillis
 
@@ -78,6 +79,27 @@ class Oversized:
         """The prefixes with a refusal of late."""
         since = self.wall - config.OVERSIZED_LATELY_MS
         return tuple(view for view in self._prefixes.values() if view.last_ms > since)
+
+
+class OversizedNative:
+    """The refusals that native clients have got from one node. Its replies name no keys."""
+
+    def __init__(self) -> None:
+        self.total = 0
+        """Since the boot."""
+        self._last_ms: WallMillis = 0
+
+    def note(self, reply: Failed, wall: WallMillis) -> None:
+        """A native client gets an error of any kind."""
+        if reply.cause == causes.PAIR_TOO_LARGE or reply.cause in causes.RESULT_TOO_LARGE:
+            self.total += 1
+            self._last_ms = wall
+
+    def views(self, wall: WallMillis) -> tuple[OversizedView, ...]:
+        """All under the empty prefix, if there was one of late."""
+        if self.total and self._last_ms > wall - config.OVERSIZED_LATELY_MS:
+            return (OversizedView(b"", self.total, self._last_ms),)
+        return ()
 
 
 def _refuses(reply: Reply) -> bool:

@@ -21,6 +21,7 @@ import sqlite3
 import time
 from collections import deque
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -147,6 +148,9 @@ class CommitLog:
         self.appended_bytes = 0
         """Bytes of all batches that this process has written or replayed."""
         self._since_checkpoint = 0
+        self._checkpoint: StatementResult | None = None
+        """The last regular one, until its result is read."""
+        self._pinned_bytes = 0
         self.queued_bytes = 0
         self.durable_turn = 0
         self.durable_batch = 0
@@ -362,13 +366,27 @@ class CommitLog:
         """
         if self._since_checkpoint > self._space.checkpoint_bytes:
             self._since_checkpoint = 0
-            self._worker.run(CHECKPOINT)
+            self._checkpoint = self._worker.begin(CHECKPOINT, (), lambda: None)
         sizes, size = self._sizes, 0
         while sizes and sizes[0][0] < self._trim_to and size < config.LOG_TRIM_BYTES:
             size += sizes.popleft()[1]
         if size:
             upto = sizes[0][0] if sizes else self._trim_to
             self._worker.run("DELETE FROM log WHERE n < ?", (min(upto, self._trim_to),))
+
+    def pinned_bytes(self) -> int:
+        """What a reader has kept the last checkpoint from copying. While there is any, a call
+        begins another checkpoint, so that the figure also falls on an idle node.
+        """
+        checkpoint = self._checkpoint
+        if checkpoint is not None and checkpoint.ended:
+            _, frames, copied = checkpoint.rows[0] if checkpoint.rows else (0, 0, 0)
+            self._pinned_bytes = (frames - copied) * LOG_PAGE_BYTES
+            self._checkpoint = None
+            if self._pinned_bytes:
+                with suppress(StoreFailed):  # the next commit reports it
+                    self._checkpoint = self._worker.begin(CHECKPOINT, (), lambda: None)
+        return self._pinned_bytes
 
     def trim(self, facts: SavedFacts) -> None:
         """Save these facts, and then forget the batches before their mark, piece by piece."""

@@ -42,6 +42,7 @@ def conditions_of(
         NodeCondition.NO_VOTES: report.voteless or report.holes,
         NodeCondition.MALFORMED_MESSAGES: report.nonsense,
         NodeCondition.OVERSIZED_WRITES: report.oversized,
+        NodeCondition.PINNED_WAL: checks.pinned_wal_bytes(report),
         NodeCondition.OTHER_SETTINGS: differing_peers,
         NodeCondition.CREDENTIALS: list(checks.credential_problems(report)),
         NodeCondition.REPAIR_LATE: member and (is_paused or repair_age_ms >= checks.REPAIR_WARN_MS),

@@ -83,6 +83,8 @@ class LinkMeter:
         self._local = local
         self._transport = transport
         self._peers: dict[NodeId, PeerProbes] = {}
+        self._differences: set[tuple[NodeId, int, int]] = set()
+        """The peers that differed at the last sample, each with its digest and this node's."""
 
     def add_probes(self, control: Sends) -> None:
         """Put a probe behind each heartbeat among these messages, which are about to leave."""
@@ -106,8 +108,16 @@ class LinkMeter:
             self._peers[peer].on_reply(reply, time.monotonic_ns() / 1e6)
 
     def differing(self, settings: int) -> int:
-        """How many connected peers have another digest of their settings."""
-        return sum(probes.settings not in (0, settings) for probes in self._peers.values())
+        """How many connected peers have another digest of their settings, as they had at the last
+        call. A digest is a sample old when it is sent, so one that all nodes change differs once.
+        """
+        before = self._differences
+        self._differences = {
+            (peer, probes.settings, settings)
+            for peer, probes in self._peers.items()
+            if probes.settings not in (0, settings)
+        }
+        return len(before & self._differences)
 
     def take(self, lasted: Millis) -> list[LinkFigures]:
         """The figures of each connected member since the last call."""

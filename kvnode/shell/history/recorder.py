@@ -84,6 +84,7 @@ class Recorder(Instruments):
         self._native_count = 0
         self._judged_ring: Ring | None = None
         self._ring_conditions: set[str] = set()
+        self._differing_peers = 0
         self.totals = MeterTotals()
         self.due: Millis = 0.0
         """From when on the loop calls `tend`."""
@@ -209,6 +210,7 @@ class Recorder(Instruments):
         local = self._local
         report = self._node.totals()
         self.settings_digest = _settings_digest(report)
+        self._differing_peers = self.links.differing(self.settings_digest)
         if self._since:
             self._record(report)
         else:  # the start's work is no part of a sample, but the first turn's requests are
@@ -339,8 +341,7 @@ class Recorder(Instruments):
         if ring is not self._judged_ring:
             self._judged_ring = ring
             self._ring_conditions = ring_conditions(ring) if self._local.routes.is_member else set()
-        differing = self.links.differing(self.settings_digest)
-        own = conditions_of(report, ring, self._local.clocks_apart, differing)
+        own = conditions_of(report, ring, self._local.clocks_apart, self._differing_peers)
         return sorted(own | self._ring_conditions)
 
     def _add_to_totals(self, sample: NodeSample) -> None:
@@ -360,7 +361,7 @@ class Recorder(Instruments):
             deletes=old.deletes + sample.deletes,
             errors=errors,
             links=links,
-            differing_peers=self.links.differing(self.settings_digest),
+            differing_peers=self._differing_peers,
             last_exit=self.archive.last_exit,
             history_failing=bool(self.archive.failure),
             throttled_ms=old.throttled_ms + sample.throttled_ms,

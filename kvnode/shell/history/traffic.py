@@ -55,7 +55,10 @@ class TrafficMeter:
     def on_failed(self, client: ClientLabel, reply: m.Failed) -> None:
         """A native client gets an error."""
         if reply.cause not in CAUSES or CAUSES[reply.cause].level == "error":
-            self.usage_of(client).errors[reply.error.name.lower()] += 1
+            usage = self.usage_of(client)
+            usage.errors[reply.error.name.lower()] += 1
+            if reply.cause in CAUSES:
+                usage.causes[reply.cause] += 1
 
     def on_request(self, record: RequestRecord) -> None:
         """Count a request for its client and its key."""
@@ -104,6 +107,7 @@ class TrafficMeter:
                 work_ms=rounded_ms(_work_us(usage) / 1000),
                 connections=usage.connections,
                 cut_off=usage.cut_off,
+                causes=dict(usage.causes),
             )
             for label, usage in self._clients.items()
         ]

@@ -47,6 +47,7 @@ from kvnode.core.values.order import KeySpan
 from kvnode.core.values.rowpages import RowPage
 from kvnode.core.values.store import CUT, OVERFULL, ROOMY, Aside, Hint, HintKey, Stored
 from kvnode.core.values.versions import Held
+from kvnode.protocol.reports import PINNED_WAL
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import WallMillis
 from kvnode.shell.bulk.export import Exporter
@@ -689,6 +690,7 @@ class SqliteEngine:
         counters = {
             "commits": self._log.commits,
             "commit_us": self._log.commit_us,
+            PINNED_WAL: self._log.pinned_bytes(),
             "flushes": self._flushes,
             "cache_hits": layers.cache.hits,
             "cache_misses": layers.cache.misses,

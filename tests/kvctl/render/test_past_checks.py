@@ -11,7 +11,15 @@ from kvctl.facts.rules import OK, findings
 from kvnode.config import keystate
 from kvnode.protocol.checks import REPAIR_WARN_MS
 from kvnode.protocol.measurements import NodeCondition
-from kvnode.protocol.reports import DamageView, HintsFor, Nonsense, OversizedView, Setting, Stranger
+from kvnode.protocol.reports import (
+    PINNED_WAL,
+    DamageView,
+    HintsFor,
+    Nonsense,
+    OversizedView,
+    Setting,
+    Stranger,
+)
 from kvnode.shell.history.conditions import conditions_of, ring_conditions
 from tests.harness.kvctl.reports import N1, N2, N3, WALL, cluster, repair, report, ring3
 from tests.harness.source import ROOT
@@ -57,6 +65,8 @@ def test_no_rule_of_check_is_forgotten():
         ("damage", RING, {"damage": DamageView(keys=1)}),
         ("damage", RING, {"damage": DamageView(rebuild_waits="for space")}),
         ("sizes", RING, {"oversized": (OversizedView(b"page:", 3, WALL),)}),
+        ("wal", RING, {"counters": {PINNED_WAL: 20_000_000}}),
+        ("", RING, {"counters": {PINNED_WAL: 4_000_000}}),
         ("messages", RING, {"nonsense": (Nonsense(N1, "a beat", 1, WALL),)}),
         ("addresses", RING, {"strangers": (Stranger(N1, "host:1", "n9"),)}),
     ],
