@@ -134,9 +134,12 @@ class Watcher:
         return stale
 
     def _stale(self, key: bytes) -> Violation | None:
-        latest = self._values(self._world.wait(self._get(self._world.ring.members[0].id, key)))
-        seen = self._values(self._seen.get(key))
+        read = self._world.wait(self._get(self._world.ring.members[0].id, key))
+        latest, seen = self._values(read), self._values(self._seen.get(key))
         if seen is not None and seen == latest:
+            return None
+        # While the size limits were tiny, the watch got a description in place of a collection.
+        if seen and self._run.case.size_limits and _dots(self._seen[key]) == _dots(read):
             return None
         return Violation("watch_ends_fresh", key, f"a watch shows {seen}, and a read {latest}")
 
@@ -145,3 +148,7 @@ class Watcher:
             return None
         wall = self._world.wall_ms
         return {v.value for v in call.record if v.value is not None and not expired(v, wall)}
+
+
+def _dots(call: Call) -> set[tuple[int, int]]:
+    return {(version.actor, version.time) for version in call.record}
