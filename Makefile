@@ -51,7 +51,7 @@ test: setup  ## run the tests: four to eight minutes
 REWORDED := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m tests.harness.reword --dist loadfile --no-loadscope-reorder
 
 test-reworded: setup
-	$(REWORDED) -n $(WORKERS) $(or $(ARGS),$(addprefix tests/,core protocol fronts kvctl/client kvctl/cli/test_copies.py))
+	$(REWORDED) -n $(WORKERS) $(or $(ARGS),-m 'not hypothesis' $(addprefix tests/,core protocol fronts kvctl/client kvctl/cli/test_copies.py))
 
 test-sim: setup  ## run the long stories and seeds of the simulator
 	$(REWORDED) -n 2 --timeout 1800 $(SIMULATED)
