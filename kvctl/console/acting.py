@@ -21,7 +21,7 @@ from textual.css.query import NoMatches
 
 from kvctl.client.errors import KvError
 from kvctl.console import keymap
-from kvctl.console.actions import Action, Runner, error_of, problem_text
+from kvctl.console.actions import SECONDS_MAX, Action, Runner, error_of, problem_text
 from kvctl.console.keyactions import edit_key
 from kvctl.console.keyinput import KeyInputApp
 from kvctl.console.model.feeds import Feed
@@ -51,7 +51,7 @@ CHECKED_S = 3.0
 """How long the result of a dry run counts."""
 ISOLATED_FOR = "5m"
 """Long enough for an experiment by hand."""
-MANY_LOST_KEYS = 100_000
+MANY_LOST_KEYS = 150_000
 """Merkle repair of so many keys takes 10 to 30 s on five nodes of one machine."""
 FAULT_OF_KEY = {"kill_marked": KILL, "isolate": PARTITION, "lose_writes": LOSE_WRITES}
 
@@ -219,9 +219,10 @@ class ActingApp(KeyInputApp):
             if confirmed is None:
                 return
             action = confirmed
-        self.say(f"$ {action.short} ...", "accent")
+        is_load = call.path == LOAD.argv
+        self.say(f"$ {action.short} ...", "accent", seconds=0 if is_load else SECONDS_MAX)
         self.add_event(CONSOLE_COMMAND(command=action.short))
-        if call.path == LOAD.argv and self.traffic is not None:
+        if is_load and self.traffic is not None:
             self.traffic.start(action, self.runner)  # it has no end to wait for
             self.state.held = False
             return

@@ -109,11 +109,11 @@ class ViewingApp(TerminalApp):
     def _renew_keys(self) -> None:
         """For a subclass whose keys depend on the view."""
 
-    def say(self, text: str, tone: str = "plain") -> None:
-        """Show a message for some seconds."""
+    def say(self, text: str, tone: str = "plain", *, seconds: float = 0) -> None:
+        """Show a message for some seconds, or until the next one."""
         if not self.is_running:
             return  # a write has ended while the console closes
-        seconds = FAILED_S if tone == "bad" else SAID_S
+        seconds = seconds or (FAILED_S if tone == "bad" else SAID_S)
         self._said, self._said_until = ((clean(text), tone),), monotonic() + seconds
         self._renew()
         self.set_timer(seconds, self._renew)

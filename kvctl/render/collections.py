@@ -6,7 +6,6 @@ import math
 
 import msgspec
 
-from kvctl.client.elements import id_text
 from kvnode.protocol.redis.kinds import DESCRIBED, STREAM, kind_name, unpack_collection
 from kvnode.protocol.types import unpack_meta
 
@@ -21,6 +20,8 @@ def _plain(item: bytes | float, errors: str) -> str | float:
 
 def stream_entries(part: bytes) -> dict[bytes, list[bytes]]:
     """The entries in a part of a stream, by their ids as Redis prints them."""
+    from kvctl.client.elements import id_text  # a plain `put` must not pay for loading it
+
     entries = unpack_collection(STREAM, part).entries
     return {id_text(at): fields for at, fields in entries.items()}
 

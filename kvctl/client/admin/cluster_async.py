@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import TypeAlias, TypeVar
+from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 from kvctl.client import requests
-from kvctl.client.admin.history import ClusterHistory, cluster_history
 from kvctl.client.call import Budget, Call, Outcome
 from kvctl.client.clocks import monotonic
 from kvctl.client.errors import Conflict, KvError, Refused
@@ -20,9 +19,11 @@ from kvnode.protocol import causes
 from kvnode.protocol import requests as m
 from kvnode.protocol.authors import Author
 from kvnode.protocol.history import AskHistory
-from kvnode.protocol.legacy.events import upgraded
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NodeId
+
+if TYPE_CHECKING:
+    from kvctl.client.admin.history import ClusterHistory
 
 EACH_S = 0.5
 """How long one member may take to answer when every member is asked."""
@@ -195,6 +196,9 @@ class AsyncAdmin:
 
         Only events with a higher number than `after[node]` are returned. Raises `Refused` if all nodes refuse.
         """
+        # Every `kvctl put` loads this module, and needs neither the events nor the history.
+        from kvnode.protocol.legacy.events import upgraded
+
         seen = after or {}
         told = await self.ask_each(lambda rid, node: m.Events(rid, seen.get(node, 0)))
         refusals = [outcome for outcome in told.values() if isinstance(outcome, Refused)]
@@ -222,6 +226,8 @@ class AsyncAdmin:
         Samples last 2, 30 or 300 s: the shortest that is at least `step_s`, and of which there are
         at most 1,000. Raises `Refused` if all nodes refuse.
         """
+        from kvctl.client.admin.history import cluster_history
+
         until_ms = 1 << 62 if until_ms is None else until_ms
         span = max(0, int(since_ms)), max(0, int(until_ms)), max(0, int(step_s))
         hellos = await self.ask_each(lambda rid, _: m.Hello(rid), nodes, timeout / 2)
