@@ -177,7 +177,7 @@ def test_a_revoked_key_loses_the_connection_that_it_has_open(port: Port) -> None
     send(dealer, AS_CLIENT, EACH)
     send(dealer, AS_MEMBER, EACH)
     port.settle(1 + 2 * len(EACH))
-    assert port.heard == [m.Hello(1)]
+    assert port.heard == [m.Hello(1, identity="admin", role="admin")]
     assert {type(reply) for reply in replies(dealer, 2)} == {m.Failed}
 
 

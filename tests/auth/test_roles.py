@@ -54,6 +54,12 @@ def test_a_reader_may_get_and_is_told_why_it_may_not_put() -> None:
     assert guard.take_events(0) == [ACCESS_REFUSED(reason=refusal.message)]
 
 
+def test_a_greeting_gets_the_identity_of_its_connection_whatever_it_claims() -> None:
+    claimed = m.Hello(1, identity="root", role="admin")
+    passed, _ = new_guard().screen(USERS[Role.READ], [claimed])
+    assert passed == [m.Hello(1, identity="read-user", role="read")]
+
+
 @pytest.mark.parametrize(
     "step", [ReadSnapshot(1, 77, b""), ReleaseSnapshot(1, 77, True), RestoreBlock(1, 77, 0, ())]
 )

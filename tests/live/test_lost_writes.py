@@ -14,6 +14,7 @@ from kvctl.cli.line.running import Ctl, Shared
 from kvctl.client.errors import Invalid, Refused
 from kvctl.facts.diagnosis.clients import REMOVED_MIN
 from kvctl.operate import lostwrites, nodefaults
+from kvctl.operate.permissions import permissions_of
 from kvnode.core.values.hashtree import HashTree, span_of
 from kvnode.protocol.ring import Partition, partition_of
 from tests.conftest import Kvctl
@@ -115,6 +116,8 @@ def test_nothing_is_written_unless_every_owner_allows_faults(tmp_path: Path) -> 
         nodes.start("n1")
         nodes.wait_up()
         with nodes.client(ANSWER_S) as client:
+            permissions = permissions_of(client)
+            assert permissions is not None and permissions.without_faults == {"n2", "n3"}
             for keys in (None, 100):
                 with pytest.raises(Refused, match="--allow-faults"):
                     lostwrites.lose_writes(client, lostwrites.plan_loss(client, "n1", keys))
