@@ -139,7 +139,8 @@ class Watcher:
         if seen is not None and seen == latest:
             return None
         # While the size limits were tiny, the watch got a description in place of a collection.
-        if seen and self._run.case.size_limits and _dots(self._seen[key]) == _dots(read):
+        has_limits = self._run.case.size_limits
+        if has_limits and seen and latest and _dots(self._seen[key]) == _dots(read):
             return None
         return Violation("watch_ends_fresh", key, f"a watch shows {seen}, and a read {latest}")
 
