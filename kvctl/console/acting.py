@@ -51,8 +51,8 @@ CHECKED_S = 3.0
 """How long the result of a dry run counts."""
 ISOLATED_FOR = "5m"
 """Long enough for an experiment by hand."""
-MANY_LOST_KEYS = 150_000
-"""Merkle repair of so many keys takes 10 to 30 s on five nodes of one machine."""
+MANY_LOST_KEYS = 200_000
+"""Five nodes on two cores repair what is left of so many keys after the last write in about 10 s."""
 FAULT_OF_KEY = {"kill_marked": KILL, "isolate": PARTITION, "lose_writes": LOSE_WRITES}
 
 

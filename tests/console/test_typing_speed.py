@@ -91,10 +91,10 @@ async def test_an_early_yes_can_be_taken_back(key):
 async def test_lost_writes_have_two_sizes():
     async with opened(CALM, (80, 24), runner=Slow()) as (app, pilot):
         await typed_at_once(pilot, "W")
-        assert "150,000 keys (m)" in screen_text(app)
+        assert "200,000 keys (m)" in screen_text(app)
         await typed_at_once(pilot, "y", "W", "m", "y")
         small = "kvctl fault lose-writes n1"
-        assert app.runner.lines == [small, f"{small} --keys 150000"]
+        assert app.runner.lines == [small, f"{small} --keys 200000"]
 
 
 @awaited
