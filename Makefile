@@ -34,7 +34,7 @@ SIMULATED := $(addprefix tests/sim/,seeds healing registers topology disks judge
 LIVE := tests/live tests/net tests/auth/test_secure_cluster.py tests/releases/test_stored.py \
 	tests/kvctl/operate/test_local.py tests/tables/test_nodes.py \
 	$(patsubst %,tests/manual/test_%.py,tutorial tours) \
-	$(patsubst %,tests/console/test_%.py,editor monkey diagnosis elements data hostile live acting browser app sampler play) \
+	$(patsubst %,tests/console/test_%.py,editor monkey diagnosis elements data hostile live acting browser app sampler play truth) \
 	$(patsubst %,tests/kvctl/cli/test_%.py,contract every_value formats stopping copies) \
 	$(patsubst %,tests/shell/test_%.py,disk_faults rebuild sqlite_damage sqlite_leaves)
 
@@ -252,6 +252,10 @@ test-groups: setup
 # 200 seeds (or FOR=FIRST..LAST) of random keys in the console: five seconds each.
 test-console-seeds: setup
 	CONSOLE_SEEDS=$(or $(FOR),1..200) $(BIN)/pytest tests/console/test_monkey.py
+
+# 30 seeds (or FOR=FIRST..LAST) of 20 random steps of an operator, under an open console: 90 s each, three at a time.
+test-console-truth: setup
+	TRUTH_SEEDS=$(or $(FOR),1..30) $(PYTEST) --dist load --maxschedchunk 1 -n $(WORKERS) tests/console/test_truth.py
 
 mutants: setup  ## plant bugs, and see that tests notice them
 	$(BIN)/python -m tests.mutants

@@ -118,6 +118,13 @@ class Reach(NamedTuple):
     reach: int
     unsure: int = 0
     """The members that take writes and count for no quorum."""
+    full: int = 0
+    """The members that take no new data."""
+
+    @property
+    def with_room(self) -> int:
+        """How many members in reach take new data."""
+        return (self.reach & ~self.full).bit_count()
 
     @property
     def sure(self) -> int:
@@ -154,7 +161,9 @@ def quorums_of(ring: Ring, reports: Sequence[NodeReport | None]) -> Quorums:
     """Find the quorums from what each node reports about the others."""
     able = sum(1 << i for i, r in enumerate(reports) if r and (r.writable or r.disk_full))
     weak = sum(1 << i for i, r in enumerate(reports) if r is not None and unsure(r))
-    quorums = quorums_among(ring, grouped(reached(ring, reports), able, weak))
+    full = sum(1 << i for i, r in enumerate(reports) if r is not None and r.disk_full)
+    groups = grouped(reached(ring, reports), able, weak)
+    quorums = quorums_among(ring, [group._replace(full=full) for group in groups])
     return replace(quorums, mixed=True) if protocols(reports) else quorums
 
 
@@ -199,13 +208,13 @@ def quorums_among(ring: Ring, groups: Sequence[Reach]) -> Quorums:
             Side(
                 nodes=tuple(ring.members[i].id for i in set_bits(group.nodes)),
                 served=count,
-                accepts_puts=group.reach.bit_count() >= max(need),
+                accepts_puts=group.with_room >= max(need),
             )
             for group, count in zip(groups, served, strict=True)
         ),
         one_failure_away=away,
         margin=(ring.q - lost - max(fatal, default=0)) / ring.q,
-        writable=any(group.reach.bit_count() >= max(need) for group in groups),
+        writable=any(group.with_room >= max(need) for group in groups),
     )
 
 

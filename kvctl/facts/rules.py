@@ -209,6 +209,11 @@ def verdict(found: Iterable[Finding]) -> str:
     return FAIL if FAIL in worst else WARN if WARN in worst else OK
 
 
+def _on_answering(cluster: ClusterReport) -> str:
+    """The words by which an OK line leaves out silent members; empty if all answer."""
+    return " on the nodes that answer" if silent(cluster) else ""
+
+
 def _members(cluster: ClusterReport, ended: Mapping[str, str]) -> Finding:
     """Members that are suspect, down or silent. The rules below say what that costs."""
     by_state: dict[str, list[str]] = {}
@@ -339,7 +344,7 @@ def _hints(cluster: ClusterReport) -> Finding:
     """
     kept = held(cluster)
     if not kept:
-        return Finding("hints", OK, "no pending hints")
+        return Finding("hints", OK, f"no pending hints{_on_answering(cluster)}")
     stuck = sorted({h.hints.owner for h in kept if not h.hints.reachable})
     count, taken = sum(h.hints.count for h in kept), size(sum(h.hints.bytes for h in kept))
     oldest = span(max(h.age_ms for h in kept))
@@ -355,7 +360,9 @@ def _clocks(cluster: ClusterReport) -> Finding:
     reports = reports_of(cluster)
     spread = clock_spread_ms(reports)
     state = FAIL if spread >= CLOCK_AHEAD_MAX_MS else WARN if clocks_differ(reports) else OK
-    return Finding("clock skew", state, f"the clocks are at most {spread} ms apart")
+    return Finding(
+        "clock skew", state, f"the clocks{_on_answering(cluster)} are at most {spread} ms apart"
+    )
 
 
 def _repair_age(cluster: ClusterReport) -> Finding:
@@ -364,7 +371,8 @@ def _repair_age(cluster: ClusterReport) -> Finding:
         return Finding("repair age", OK, "no node reports on repair")
     age, node, never = max(_ages(cluster))
     state = OK if age < REPAIR_WARN_MS else WARN if age < REPAIR_FAIL_MS else FAIL
-    text = f"every copy was compared in the last {span(age)} (longest ago on {node})"
+    where = _on_answering(cluster)
+    text = f"every copy{where} was compared in the last {span(age)} (longest ago on {node})"
     if never:
         text = f"{node} has not finished a repair pass since {never}, {span(age)} ago"
     paused = [r.id for r in reports_of(cluster) if r.repair is not None and r.repair.paused]
@@ -409,7 +417,9 @@ def _recovering(cluster: ClusterReport) -> Finding:
         if r.recovering
     ]
     if not found:
-        return Finding("recovering", OK, "every copy counts for quorum reads")
+        return Finding(
+            "recovering", OK, f"every copy{_on_answering(cluster)} counts for quorum reads"
+        )
     text = f"not counted for quorum reads yet: {natural_list(found)}"
     gone = natural_list(silent(cluster))
     if gone:
@@ -440,16 +450,15 @@ def _votes(cluster: ClusterReport) -> Finding:
     waived = [f"{r.id} in {r.waived} partitions" for r in reports_of(cluster) if r.waived]
     what = "an operator accepted data loss, which may include part of a transaction"
     given_up = f"; {what}: {natural_list(waived)}" if waived else ""
-    return Finding(
-        "votes", OK, f"every owner can vote in mode strong{given_up}", remark=bool(waived)
-    )
+    who = "the owners that answer" if silent(cluster) else "every owner"
+    return Finding("votes", OK, f"{who} can vote in mode strong{given_up}", remark=bool(waived))
 
 
 def _damage(cluster: ClusterReport) -> Finding:
     """Damaged rows and tables. A few rows that are being repaired are only a warning."""
     damaged = [report for report in reports_of(cluster) if damage_text(report)]
     if not damaged:
-        return Finding("damage", OK, "no damaged rows found")
+        return Finding("damage", OK, f"no damaged rows found{_on_answering(cluster)}")
     text = natural_list((f"{report.id} {damage_text(report)}" for report in damaged), "; ")
     if any(map(needs_operator, damaged)):
         return Finding("damage", FAIL, f"{text}. {WAY_OUT}", "kvctl repair waive --dry-run")
@@ -459,8 +468,9 @@ def _damage(cluster: ClusterReport) -> Finding:
 def _disk(cluster: ClusterReport) -> Finding:
     reports = reports_of(cluster)
     full, short = [r for r in reports if r.disk_full], [r for r in reports if disk_is_short(r)]
+    among = " of the nodes that answer" if silent(cluster) else ""
     least = min(full or short or reports, key=lambda r: r.disk_free_bytes)
-    text = f"{least.id} has the least free space, {size(least.disk_free_bytes)}"
+    text = f"{least.id} has the least free space{among}, {size(least.disk_free_bytes)}"
     if full:
         text = f"full and refusing new data: {natural_list(r.id for r in full)}; {text}"
     elif short and least.disk_headroom_bytes:
@@ -512,7 +522,7 @@ def _messages(cluster: ClusterReport) -> Finding:
     """
     found = [(r.id, one) for r in reports_of(cluster) for one in r.nonsense]
     if not found:
-        return Finding("messages", OK, "no malformed messages")
+        return Finding("messages", OK, f"no malformed messages{_on_answering(cluster)}")
     node, worst = max(found, key=lambda pair: pair[1].count)
     more = f"; {len(found) - 1} more kinds, see kvctl events" if len(found) > 1 else ""
     text = (
@@ -568,7 +578,11 @@ def _keys(cluster: ClusterReport) -> Finding:
         for problem in key_problems(report):
             nodes.setdefault(problem, []).append(report.id)
     if not nodes:
-        return Finding("keys", OK, "no certificate expires soon, and no reload has failed")
+        return Finding(
+            "keys",
+            OK,
+            "no certificate expires soon, and no reload has failed" + _on_answering(cluster),
+        )
     text = "; ".join(f"{natural_list(ids, ' ')}: {what}" for (_, what), ids in nodes.items())
     return Finding("keys", FAIL if any(locks_out for locks_out, _ in nodes) else WARN, text)
 

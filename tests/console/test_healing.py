@@ -10,12 +10,22 @@ from kvctl.console.model.view import advance
 from kvctl.console.text import healing
 from kvctl.console.widgets.tones import line_width, text_of
 from kvctl.facts.handoff import RESULT_MS, Handoff, handoffs_after
-from kvctl.facts.roots import DIFFERING, EMPTY_ROOT, EQUAL, UNKNOWN, VALID_MS, RootComparison
+from kvctl.facts.roots import (
+    DIFFERING,
+    EMPTY_ROOT,
+    EQUAL,
+    UNKNOWN,
+    VALID_MS,
+    Outliers,
+    RootComparison,
+)
 from kvnode.core.values.hashtree import NOTHING
 from kvnode.protocol.events import CONSOLE_NEW_CLUSTER, type_of
+from kvnode.protocol.orders import HELD_MS, REPAIR_THROTTLE
 from kvnode.protocol.reports import HintsFor, RootHash
 from tests.harness.kvctl.pilot import CALM, DRAINING, view_of
 from tests.harness.kvctl.reports import report
+from tests.harness.kvctl.samples import RING, look
 
 
 def hints_for(owner, count, delivered=0):
@@ -89,6 +99,7 @@ def test_an_owner_lacks_keys_only_if_its_root_shows_that(polls, recovering, lack
     [
         pytest.param("xxxx xxx= xx==", 0, 2_000, id="steady"),
         pytest.param("xxxx xxxx xxxx xxx=", 0, 3_000, id="the wait before it does not count"),
+        pytest.param("xxxx x=== x=== x=== x===", 0, 3_000, id="it stands still"),
         pytest.param("xxxx xxxx", 0, None, id="not begun"),
         pytest.param("xxxx xx??", 0, None, id="an owner falls silent"),
         pytest.param("xx== =xxx", 0, None, id="it grows"),
@@ -96,10 +107,26 @@ def test_an_owner_lacks_keys_only_if_its_root_shows_that(polls, recovering, lack
     ],
 )
 def test_the_time_left_follows_the_partitions_that_became_equal(polls, blocked, left_ms):
+    repair = repair_after(polls, blocked)
+    assert (repair.left_ms, repair.keys) == (left_ms, 10 * len(polls.split()))
+
+
+def test_under_a_throttle_the_queue_of_the_lacking_node_gives_the_time():
+    """Each node repairs one partition a second. n2 has finished, and n1 has four left."""
+    polls = "xxxxxxxx =xxxxx=x ==xxxx=="
+    assert repair_after(polls).left_ms == 2_000
+    assert repair_after(polls, counters={HELD_MS + REPAIR_THROTTLE.name: 500}).left_ms == 4_000
+
+
+def repair_after(polls, blocked=0, **fields):
+    """A poll has the states of the first partitions. Six of them begin at n1, and the rest at n2."""
+    ring = replace(RING, owners=((0, 1, 2),) * 6 + ((1, 2, 0),) * (RING.q - 6))
     repair = None
     for number, states in enumerate(polls.split()):
-        repair = convergence_after(repair, states, 10, number * 1_000, is_blocked=number < blocked)
-    assert (repair.left_ms, repair.keys) == (left_ms, 10 * len(polls.split()))
+        sample = look(report("n1", **fields), at_ms=number * 1_000, partition_states=states)
+        sample = replace(sample, outliers=Outliers(lacking=("n1",)))
+        repair = convergence_after(repair, ring, sample, 10, is_blocked=number < blocked)
+    return repair
 
 
 def test_nothing_of_a_cluster_stays_when_another_takes_its_place():

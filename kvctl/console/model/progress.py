@@ -9,15 +9,20 @@ refill. `RepairProgress` follows exchanges that wait while none differs, as afte
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
+from itertools import pairwise
 from typing import NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from kvctl.console.model.sample import Sample
 from kvctl.facts.handoff import RESULT_MS
 from kvctl.facts.roots import DIFFERING, UNKNOWN
+from kvnode.protocol.orders import REPAIR_THROTTLE, held_ms
 from kvnode.protocol.reports import NodeReport
+from kvnode.protocol.ring import Ring
 
 ROUTINE = 4
 """So many exchanges of a node may wait because of its round in the background. They are no work."""
@@ -36,6 +41,10 @@ class Reading(NamedTuple):
     at_ms: int
     done: int
     left: int
+    queues: int
+    """How many nodes are the first owner of one that is left. A first owner begins its exchanges."""
+    own_queue: int
+    """The most that a lacking node is the first owner of. No other node begins those exchanges."""
 
 
 class Convergence(Struct, frozen=True, kw_only=True):
@@ -49,28 +58,46 @@ class Convergence(Struct, frozen=True, kw_only=True):
     """The keys that exchanges have repaired."""
     readings: tuple[Reading, ...] = ()
     """From the last sample before it began to move, or to move again."""
+    is_throttled: bool = False
+    """Whether `repair_bytes_per_s` holds a node back."""
     ended_ms: int | None = None
 
     @property
     def left_ms(self) -> int | None:
-        """The time for the pending partitions at the recent speed; None while they do not shrink."""
+        """The time for the pending partitions at the recent speed, and at least that for which the
+        repair has stood still. None while they do not shrink.
+
+        Nodes that have finished leave their share of the lacking node's time to the others, so the
+        speed stays the same. Under a throttle each has a speed of its own, and the repair also waits
+        for the exchanges that only the lacking node begins.
+        """
         if len(self.readings) < 2:
             return None
         now = self.readings[-1]
-        for then in reversed(self.readings):
-            if now.at_ms - then.at_ms >= SPEED_MS and now.done - then.done >= SPEED_PARTITIONS:
-                break
-        if now.left >= max(each.left for each in self.readings if each.at_ms >= then.at_ms):
+        starts = [
+            place
+            for place, then in enumerate(self.readings)
+            if now.at_ms - then.at_ms >= SPEED_MS and now.done - then.done >= SPEED_PARTITIONS
+        ]
+        recent = self.readings[max(starts, default=0) :]
+        if now.left >= max(each.left for each in recent):
             return None
-        return now.left * (now.at_ms - then.at_ms) // (now.done - then.done)
+        done = now.done - recent[0].done
+        left_ms = now.left * (now.at_ms - recent[0].at_ms) // done
+        if self.is_throttled:
+            queue_ms = sum(a.queues * (b.at_ms - a.at_ms) for a, b in pairwise(recent))
+            left_ms = max(left_ms, now.own_queue * queue_ms // done)
+        moved_ms = next(each.at_ms for each in self.readings if each.done == now.done)
+        return max(left_ms, now.at_ms - moved_ms)
 
 
 def convergence_after(
-    last: Convergence | None, states: str, keys: int, now_ms: int, *, is_blocked: bool
+    last: Convergence | None, ring: Ring, sample: Sample, keys: int, *, is_blocked: bool
 ) -> Convergence | None:
-    """Advance a repair by the states of all partitions, and the keys repaired since the last sample.
-    `is_blocked`: it is paused, or its owners cannot reach each other.
+    """Advance a repair by a sample, and the keys repaired since the one before. `is_blocked`: it is
+    paused, or its owners cannot reach each other.
     """
+    states, now_ms = sample.partition_states[: ring.q].ljust(ring.q, UNKNOWN), sample.at_ms
     pending = {partition for partition, state in enumerate(states) if state == DIFFERING}
     if last is not None and last.ended_ms is not None:
         if not (pending or keys):
@@ -85,12 +112,16 @@ def convergence_after(
     done = last.done + len(last.pending - pending)
     is_moving = not is_blocked and bool(last.readings) and done > last.readings[0].done
     readings = last.readings[-READINGS_MAX:] if is_moving else ()
+    queues = Counter(ring.owner_ids(partition)[0] for partition in pending)
+    own_queue = max((queues[node] for nodes in sample.outliers for node in nodes), default=0)
+    reading = Reading(now_ms, done, len(pending), len(queues), own_queue)
     return replace(
         last,
         pending=frozenset(pending),
         done=done,
         keys=last.keys + keys,
-        readings=(*readings, Reading(now_ms, done, len(pending))),
+        readings=(*readings, reading),
+        is_throttled=any(report and held_ms(report, REPAIR_THROTTLE) for report in sample.reports),
         ended_ms=None if pending else now_ms,
     )
 

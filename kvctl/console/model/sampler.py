@@ -150,7 +150,9 @@ class Poller:
         if problem:
             self._avoid(answer.asked)
             return self._blind(problem)
-        self._learn(answer.ring)
+        if self._learn(answer.ring):
+            self.close()  # a client asks only the members of the ring that it knows
+            client = self._connected()
         before, self._asked = self._asked, answer.asked
         reports = direct | {r.id: r for r in answer.reports if r is not None}
         self._silent = [
@@ -295,16 +297,20 @@ class Poller:
         repairs = [trace for trace in traces if trace.keys_repaired][-TRACES_A_SAMPLE:]
         return tuple(found), tuple(repairs or traces[-1:])
 
-    def _learn(self, ring: Ring) -> None:
-        """Remember the addresses of all members, in case the known ones disappear."""
-        if ring == self._ring:
-            return
-        if self._ring is not None and self._ring.cluster_id != ring.cluster_id:
+    def _learn(self, ring: Ring) -> bool:
+        """Remember the addresses of all members, in case the known ones disappear. Returns whether
+        the members have changed.
+        """
+        known = self._ring
+        if ring == known:
+            return False
+        if known is not None and known.cluster_id != ring.cluster_id:
             self._forget_cluster()
         self._ring = ring
         self._addresses = list(
             dict.fromkeys((*(member.address for member in ring.members), *self._addresses))
         )
+        return known is not None and known.members != ring.members
 
     def _forget_cluster(self) -> None:
         """Another cluster answers at these addresses. Its nodes may have the same names."""

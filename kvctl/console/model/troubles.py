@@ -127,6 +127,9 @@ def _read_write(quorums: Quorums, ring: Ring) -> Availability:
     complete = all(
         live == len(owners) for live, owners in zip(quorums.live, ring.owners, strict=True)
     )
+    if not quorums.writable:
+        text = f"all {ring.q} partitions can be read; too few disks have room for new data"
+        return Availability("READ-ONLY", CRITICAL, text)
     away = quorums.one_failure_away
     outlook = f"{away} are one failure away from losing that" if away else "any one node may fail"
     text = f"all {ring.q} partitions can be read and written; {outlook}"

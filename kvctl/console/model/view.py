@@ -279,12 +279,9 @@ def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView
         diagnosis=sample.diagnosis or view.diagnosis,
         handoffs=handoffs_after(view.handoffs, earlier, current, sample.at_ms),
     )
+    is_blocked = after.is_repair_paused or quorums.split
     convergence = convergence_after(
-        view.convergence,
-        after.partition_states,
-        point.repaired,
-        sample.at_ms,
-        is_blocked=after.is_repair_paused or quorums.split,
+        view.convergence, ring, sample, point.repaired, is_blocked=is_blocked
     )
     return msgspec.structs.replace(after, convergence=convergence)
 

@@ -116,10 +116,14 @@ class Nodes(Page):
 def total_text(view: ClusterView) -> str:
     """Sum up the figures of all nodes."""
     reports = [row.current for row in view.rows if row.current is not None]
+    if not reports:
+        return ""
     total = (
         f"{sum(report.keys for report in reports):,} copies of keys, "
         f"{size(sum(report.value_bytes for report in reports))}, "
         f"memory {size(sum(report.rss_bytes for report in reports))}, "
         f"disk {size(sum(report.disk_bytes for report in reports))}"
     )
+    if len(reports) < len(view.rows):
+        total = f"on those that answer: {total}"
     return ", ".join(filter(None, (total, tombstones_text(reports))))

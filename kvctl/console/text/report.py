@@ -28,6 +28,7 @@ AVAILABILITY_COLOURS = {
     "READ-WRITE": "#7fbf7f",
     "SPLIT": "#f0c36d",
     "PARTIAL": "#e88c7d",
+    "READ-ONLY": "#c9739b",
     "NO QUORUM": "#d9534f",
     "CANNOT SEE": "#999999",
     "LOOKING": "#dddddd",

@@ -1,0 +1,25 @@
+"""Whatever an operator does, the open console and `kvctl check` say what is true."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+
+import pytest
+
+from tests.harness.truth.run import Run
+
+FIRST, LAST = map(int, os.environ.get("TRUTH_SEEDS", "1..1").split(".."))
+SHORT_RUNS = [(1, 4)]
+RUNS = (
+    [(seed, 20) for seed in range(FIRST, LAST + 1)] if "TRUTH_SEEDS" in os.environ else SHORT_RUNS
+)
+
+
+@pytest.mark.timeout(1_200)
+@pytest.mark.parametrize(("seed", "steps"), RUNS)
+def test_the_screens_and_check_are_true_after_each_random_step(kvctl, monkeypatch, seed, steps):
+    monkeypatch.setenv("KVCTL_HOME", str(kvctl.home))
+    run = Run(kvctl, seed)
+    asyncio.run(run.run(steps))
+    print(f"seed {seed}: {dict(run.counts)}")
