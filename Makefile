@@ -127,6 +127,18 @@ INTO := $(BIN)/pip install -q --disable-pip-version-check --no-warn-conflicts --
 test-workloads: setup .venv/workloads/done
 	$(PYTEST) --timeout 3600 --durations 0 tests/workloads $(ARGS)
 
+# The libraries of docs/failover.md beside each fault of the named node: five minutes. Needs npm, Ruby and Debian's apt-get.
+test-failover: setup .venv/failover/done
+	TEST_ALL=1 $(PYTEST) --timeout 900 -rfsP tests/failover tests/live/test_sentinel.py tests/fronts/test_sentinel.py $(ARGS)
+
+.venv/failover/done: tests/failover/requirements.txt tests/failover/package.json
+	rm -rf $(@D) && mkdir -p $(@D) && cp tests/failover/package.json $(@D)
+	$(INTO) $(@D)/python -r $<
+	cd $(@D) && npm install --legacy-peer-deps --loglevel error --no-audit --no-fund --no-package-lock --ignore-scripts
+	cd $(@D) && apt-get download -qq ruby-sidekiq ruby-redis ruby-connection-pool ruby-rack
+	cd $(@D) && for package in *.deb; do dpkg -x $$package ruby; done
+	@touch $@
+
 bench-celery: setup .venv/workloads/done
 	$(BIN)/python -m bench.celery_jobs $(FOR)
 
@@ -249,6 +261,10 @@ test-tables: setup
 test-groups: setup
 	$(BIN)/kvctl simulate --clients groups --profile hostile --nodes 4 --seconds 3 --rate 16 --seed $(or $(FOR),1..200)
 
+# 300 hostile seeds of the Sentinel port (or FOR=FIRST..LAST): a second each.
+test-naming: setup
+	$(BIN)/kvctl simulate --clients sentinel --profile hostile --nodes 5 --seconds 40 --seed $(or $(FOR),1..300)
+
 # 200 seeds (or FOR=FIRST..LAST) of random keys in the console: five seconds each.
 test-console-seeds: setup
 	CONSOLE_SEEDS=$(or $(FOR),1..200) $(BIN)/pytest tests/console/test_monkey.py
@@ -288,6 +304,7 @@ fuzz: setup  ## feed random input to the parsers and to real nodes
 	$(BIN)/python -m tests.harness.shell.rowfiles
 	$(BIN)/python -m tests.harness.shell.rot
 	HYPOTHESIS_PROFILE=fuzz $(BIN)/pytest --timeout 900 tests/fronts/test_resp.py tests/fronts/test_pubsub.py
+	TEST_ALL=1 $(BIN)/pytest --timeout 900 tests/fronts/test_sentinel.py -k whatever
 	HYPOTHESIS_PROFILE=fuzz $(BIN)/pytest --timeout 900 tests/kvctl/render/test_presentation.py
 	HYPOTHESIS_PROFILE=fuzz $(BIN)/pytest --timeout 900 tests/protocol/test_event_types.py
 	HISTORY_SEEDS=3000 $(BIN)/pytest tests/shell/test_history.py -k random_damage

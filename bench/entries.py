@@ -40,6 +40,7 @@ ENTRIES = {
                        make="bench-scale FOR=simulated"),
 
     "faults": Entry("bench.faults.real", "faults", "Beside a faulty node, compared with etcd"),
+    "failover": Entry("bench.failover", "failover", "Time without writes, and writes lost"),
     "faults-virtual": Entry("bench.faults.virtual", "clients", "Each kind of client, on a virtual clock"),
 
     "joins": Entry("bench.joins", "operations", "A join beside a client", default=True),

@@ -25,6 +25,8 @@ x-settings: &settings
   KVNODE_IDENTITIES: /var/lib/kvnode-keys/identities
   KVNODE_REDIS: 0.0.0.0:8001
   KVNODE_DYNAMODB: 0.0.0.0:10001
+  # For applications that fail over by Sentinel (docs/failover.md):
+  # KVNODE_SENTINEL: 0.0.0.0:11001
   # Redis passwords and items cross the project's own network without TLS. No port is published.
   KVNODE_INSECURE_LISTEN: "true"
   KVCTL_CONNECT: n1:7001,n2:7001,n3:7001

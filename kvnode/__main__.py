@@ -42,7 +42,7 @@ from kvnode.shell.flags import BadFlag, Configured, command_line, configure
 from kvnode.shell.log import LEVELS, LogWriter, node_log
 from kvnode.shell.monitoring.monitor import Monitor
 from kvnode.shell.security import KeyFiles, Security
-from kvnode.shell.serve import CannotServe, Launch, Place, serve
+from kvnode.shell.serve import CannotServe, Launch, Place, serve, told_door
 from kvnode.shell.store import DURABILITIES, Engine, StoreFailed
 
 REFUSED, INTERRUPTED = 8, 130
@@ -160,13 +160,15 @@ def launch_of(configured: Configured) -> Launch:
     flags = configured.flags
     own = place_of("--advertise", flags.listen, flags.advertise)
     doors = {}
-    for protocol in ("redis", "memcached", "dynamodb"):
+    for protocol in ("redis", "memcached", "dynamodb", "sentinel"):
         listen, advertise = getattr(flags, protocol), getattr(flags, f"advertise_{protocol}")
         if listen:
             doors[protocol] = place_of(f"--advertise-{protocol}", listen, advertise, own)
         elif advertise:
             raise Stop(f"--advertise-{protocol} needs --{protocol}", 2)
     check_flags(flags)
+    if "sentinel" in doors:
+        check_sentinel(own, doors)
     security = security_of(flags, own, doors)
     me = member_of(flags, own.advertised)
     return Launch(
@@ -237,6 +239,19 @@ def check_flags(flags: argparse.Namespace) -> None:
             raise Stop(f"{what} must be one of {', '.join(known)}, not {value!r}", 2)
     if flags.data is None and flags.engine != "memory":
         raise Stop("--data DIR is required, except with --engine memory", 2)
+
+
+def check_sentinel(own: Place, doors: dict[str, Place]) -> None:
+    """Refuse a Sentinel port whose addresses other nodes could not pass on. Raises `Stop`."""
+    if "redis" not in doors:
+        raise Stop("--sentinel needs --redis: it sends clients to the Redis ports of the nodes", 2)
+    for protocol in ("redis", "sentinel"):
+        if not told_door(own.advertised, address := doors[protocol].advertised):
+            raise Stop(
+                f"with --sentinel, other nodes send clients to {address}, which only this machine "
+                f"can reach: give --{protocol} or --advertise-{protocol} another address",
+                2,
+            )
 
 
 def security_of(flags: argparse.Namespace, own: Place, doors: dict[str, Place]) -> Security | None:

@@ -29,7 +29,7 @@ from tools.live.watching import eventually as eventually
 
 COMMAND_S = 60
 HOMES: list[Path] = []
-collect_ignore = ["apps", "hosts", "peers", "ops", "kube", "moves", "workloads"]
+collect_ignore = ["apps", "hosts", "peers", "ops", "kube", "moves", "workloads", "failover"]
 """Those tests need root or further programs, and have targets of their own."""
 LONG_FOLDERS = ("live", "console", "sim", "kvctl", "shell", "tests")
 

@@ -20,5 +20,6 @@ spec:
         - port: native
     - ports:
         - port: redis
+        - port: sentinel
         - port: dynamodb
         - port: metrics

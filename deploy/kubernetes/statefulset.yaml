@@ -76,6 +76,9 @@ spec:
               value: 0.0.0.0:8001
             - name: KVNODE_DYNAMODB
               value: 0.0.0.0:10001
+            # For applications that fail over by Sentinel (docs/failover.md):
+            # - name: KVNODE_SENTINEL
+            #   value: 0.0.0.0:11001
             - name: KVNODE_KEY
               value: /run/secrets/kvnode/nodes.key
             - name: KVNODE_IDENTITIES
@@ -93,6 +96,7 @@ spec:
             - { name: native, containerPort: 7001 }
             - { name: redis, containerPort: 8001 }
             - { name: dynamodb, containerPort: 10001 }
+            - { name: sentinel, containerPort: 11001 }
             - { name: metrics, containerPort: 9101 }
           # /healthz answers from the first second on, so a long start needs no probe of its own.
           livenessProbe:

@@ -21,6 +21,7 @@ stopping.py      whether nodes can be stopped now
 autoscale.py     when to grow and when to shrink
 replacement.py   when to replace a dead member
 replicacount.py  the number of replicas that a launcher is given
+sentinels.py     whom the Sentinel ports name
 caches.py        the cache databases, and how full they are
 annotations.py   what operators and autoscalers have noted in the cluster
 happenings.py    what the events of all nodes come to, one line for each fact

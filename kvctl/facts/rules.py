@@ -42,6 +42,7 @@ from kvctl.facts.racks import (
     racks_advice,
     racks_text,
 )
+from kvctl.facts.sentinels import naming_text, sentinels_agree
 from kvctl.facts.shape import replicas, settled, shares, waiting_for_space
 from kvctl.facts.thresholds import (
     RAISE_LIMIT,
@@ -100,6 +101,7 @@ HELP = {
     "sizes": RAISE_LIMIT,
     "damage": "kvctl repair scrub",
     "wal": "end the program that has log.db open; lsof names it",
+    "sentinel": "kvctl node ls --matrix",
 }
 """What to do next where a rule does not hold, unless the rule itself names something better."""
 STRAYS_NAMED = 10
@@ -164,7 +166,7 @@ def findings(
         _damage,
     )
     found = [*(rule(cluster) for rule in rules), *_racks(cluster)]
-    found += [*_wal(cluster), *_copies(cluster), *_maintenance(cluster)]
+    found += [*_wal(cluster), *_copies(cluster), *_maintenance(cluster), *_sentinels(cluster)]
     advised = []
     for finding in found:
         advice = "" if finding.state == OK else finding.next or HELP[finding.rule]
@@ -309,6 +311,14 @@ def _maintenance(cluster: ClusterReport) -> list[Finding]:
             )
         ]
     return []
+
+
+def _sentinels(cluster: ClusterReport) -> list[Finding]:
+    """Whether clients of all Sentinel ports meet at one node. Nothing where no node has that port."""
+    reports = list(reports_of(cluster))
+    if not (text := naming_text(reports)):
+        return []
+    return [Finding("sentinel", OK if sentinels_agree(reports) else WARN, text)]
 
 
 def _quorum(cluster: ClusterReport) -> Finding:

@@ -361,15 +361,19 @@ class Cluster:
                 self.wait_sees(node.name, set(started), started, deadline)
 
     def wait_sure(self) -> None:
-        """Wait until every node counts for `quorum` reads, but no longer than `SURE_S`.
+        """Wait until every node counts for `quorum` reads, and Sentinel ports name one node, but no
+        longer than `SURE_S`.
 
         A new disk counts once the other nodes have vouched for it. A node that lost its disk takes
         longer.
         """
+        from kvctl.facts.sentinels import sentinels_agree
+
         deadline = time.monotonic() + SURE_S
         while time.monotonic() < deadline:
             with suppress(KvError), self.client() as client:
-                if not any(r.recovering for r in client.admin.status(0.5).reports if r is not None):
+                reports = [r for r in client.admin.status(0.5).reports if r is not None]
+                if not any(r.recovering for r in reports) and sentinels_agree(reports):
                     return
             time.sleep(LOOK_S)
 

@@ -9,6 +9,8 @@ from msgspec import Struct
 
 REDIS_PORTS, MEMCACHED_PORTS, DYNAMODB_PORTS = DOOR_PORTS = 1_000, 2_000, 3_000
 """How far the ports for clients of Redis, memcached and DynamoDB are above the port of their node."""
+SENTINEL_PORTS = 4_000
+"""The same for the Sentinel ports of a temporary cluster."""
 
 
 class NodeSpec(Struct, frozen=True):
@@ -53,6 +55,8 @@ class ClusterSpec(Struct, frozen=True, kw_only=True):
     """The same for DynamoDB clients."""
     dynamodb_chosen: bool = False
     """Whether a flag has said so. Otherwise each `up` opens that door beside the others if it can."""
+    sentinel_above: int = 0
+    """The same for clients that ask a Redis Sentinel."""
     metrics_above: int = 0
     """The same for metrics and probes."""
     config: str = ""
@@ -85,6 +89,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True):
             "redis": self.redis_above,
             "memcached": self.memcached_above,
             "dynamodb": self.dynamodb_above,
+            "sentinel": self.sentinel_above,
         }
         return {name: above for name, above in doors.items() if above and self.fronts}
 
@@ -98,6 +103,11 @@ class ClusterSpec(Struct, frozen=True, kw_only=True):
     def doors(self, node: NodeSpec) -> dict[str, str]:
         """Protocol -> the address at which a node lets its clients in."""
         return {name: door_address(node.address, above) for name, above in self.above.items()}
+
+    @property
+    def sentinels(self) -> list[str]:
+        """The addresses of all Sentinel ports."""
+        return [address for node in self.nodes if (address := self.doors(node).get("sentinel"))]
 
     def listens(self, *nodes: NodeSpec) -> list[str]:
         """Every address on which these nodes listen: for us, and for other clients."""

@@ -27,6 +27,7 @@ from kvctl.facts.orders import standing_orders
 from kvctl.facts.quorums import Quorums, of_cluster
 from kvctl.facts.racks import actual_ring, rack_losses, racks_json, racks_text
 from kvctl.facts.rules import FAIL, OK, WARN, Finding, verdict, worst_first
+from kvctl.facts.sentinels import naming_text
 from kvctl.facts.shape import known, progress, progress_text
 from kvctl.facts.tombstones import tombstones_text
 from kvctl.local.faultlog import Fault
@@ -111,6 +112,7 @@ def status_view(
             ),
             *((progress_text(way),) if way.partitions else ()),
             *(order.line for order in orders),
+            *filter(None, [naming_text(reports_of(cluster))]),
             *_guests(cluster),
             *_tombstones(cluster),
             *_dropped(cluster),
@@ -224,7 +226,7 @@ def door_json(door: DoorView) -> Object:
         "connections": door.connections,
         "commands": door.commands,
         "commands_per_s": door.per_s,
-    }
+    } | ({"named": door.named or None} if door.protocol == "sentinel" else {})
 
 
 def _guests(cluster: ClusterReport) -> tuple[str, ...]:

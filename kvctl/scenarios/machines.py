@@ -23,7 +23,7 @@ from kvctl.client.errors import LaunchFailed
 from kvctl.local import processes, procfaults
 from kvctl.local.cluster import STOP_S, Cluster, ClusterSpec, NodeSpec
 from kvctl.local.reserve import HOST, Reservation
-from kvctl.local.spec import DOOR_PORTS, DYNAMODB_PORTS
+from kvctl.local.spec import DOOR_PORTS, DYNAMODB_PORTS, SENTINEL_PORTS
 from kvctl.local.warden import guarded
 
 NAME, Q = "scenario", 64
@@ -126,15 +126,17 @@ class GuardedMachines(Machines):
 
 @contextmanager
 def temporary_cluster(
-    nodes: int, n: int, settings: str, *, for_tests: bool = False
+    nodes: int, n: int, settings: str, *, for_tests: bool = False, sentinel: bool = False
 ) -> Iterator[tuple[Cluster, list[str]]]:
     """Start a cluster in a temporary directory, on free ports, and end it after the `with` block.
 
     `settings` is the TOML text of the nodes' configuration file. The directory is deleted unless
     the caller has put a reason to keep it into the list that comes with the cluster. With `for_tests`, each
     node also listens for clients of Redis, memcached and DynamoDB, and ignores `KVNODE_*` variables.
+    `sentinel` adds the Sentinel port to those.
     """
-    reserved = Reservation(nodes, beside=DOOR_PORTS if for_tests else ())
+    beside = (*DOOR_PORTS, SENTINEL_PORTS) if sentinel else DOOR_PORTS
+    reserved = Reservation(nodes, beside=beside if for_tests else ())
     root = Path(tempfile.mkdtemp(prefix="kvctl-scenario-"))
     keep_because: list[str] = []
     owner = os.getpid()  # a forked child may leave the block too
@@ -146,6 +148,7 @@ def temporary_cluster(
             spec = ClusterSpec(name=NAME, nodes=specs, n=n, q=Q, config=str(root / "settings.toml"))
             if for_tests:
                 spec = replace(spec, fronts=True, dynamodb_above=DYNAMODB_PORTS)
+                spec = replace(spec, sentinel_above=SENTINEL_PORTS if sentinel else 0)
             cluster = Cluster(spec, root, isolated=for_tests)
             cluster.start_all(wait=True)
             yield cluster, keep_because

@@ -22,6 +22,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini(
         "kv_cluster_flush", "delete keys between tests without a restart", "bool", default=False
     )
+    parser.addini("kv_cluster_sentinel", "open the Sentinel ports", "bool", default=False)
     parser.addini(
         "kv_cluster_settings", "settings of its nodes, each as a line of TOML", "linelist"
     )
@@ -54,7 +55,8 @@ def _kv_cluster_of_session(pytestconfig: pytest.Config) -> Iterator[TemporaryClu
         settings = tomllib.loads("\n".join(pytestconfig.getini("kv_cluster_settings")))
     except tomllib.TOMLDecodeError as error:
         pytest.fail(f"kv_cluster_settings must be lines of TOML: {error}", pytrace=False)
-    with cluster(int(nodes), settings=settings) as started:
+    sentinel = pytestconfig.getini("kv_cluster_sentinel")
+    with cluster(int(nodes), settings=settings, sentinel=sentinel) as started:
         yield started
 
 

@@ -20,6 +20,7 @@ import msgspec
 from kvctl.client.aio import AsyncClient
 from kvctl.client.blocking import Client
 from kvctl.client.errors import Invalid, KvError, Misused, Unavailable
+from kvctl.facts.sentinels import named_nodes, sentinels_agree
 from kvctl.local import processes
 from kvctl.local.cluster import LOOK_S, START_S, Cluster
 from kvctl.operate import damage, lostwrites, nodefaults
@@ -49,11 +50,15 @@ COPIES, NODES_MAX = 3, 32
 
 @contextmanager
 def cluster(
-    nodes: int = 3, *, settings: Mapping[str, object] | None = None, placement: str = SPREAD
+    nodes: int = 3,
+    *,
+    settings: Mapping[str, object] | None = None,
+    placement: str = SPREAD,
+    sentinel: bool = False,
 ) -> Iterator[TemporaryCluster]:
     """Start nodes `n1`, `n2`, ... on free ports, and end them after the `with` block.
 
-    `settings` and `placement` are those of docs/configuration.md.
+    `settings` and `placement` are those of docs/configuration.md. `sentinel` opens the Sentinel ports.
     Raises `Invalid`, or another `KvError` if a node does not start.
     """
     if type(nodes) is not int or not 1 <= nodes <= NODES_MAX:
@@ -63,7 +68,10 @@ def cluster(
     text, began = _as_toml({"allow_flush": True, **(settings or {})}), time.monotonic()
     text += f'placement = "{placement}"\n'
     with (
-        temporary_cluster(nodes, min(nodes, COPIES), text, for_tests=True) as (started, _),
+        temporary_cluster(nodes, min(nodes, COPIES), text, for_tests=True, sentinel=sentinel) as (
+            started,
+            _,
+        ),
         closing(TemporaryCluster(started, time.monotonic() - began)) as running,
     ):
         yield running
@@ -100,6 +108,9 @@ class TemporaryCluster:
         self.redis_url = first.redis_url
         self.memcached_address = first.memcached_address
         self.dynamodb_endpoint = first.dynamodb_endpoint
+        places = (address.rpartition(":") for address in started.spec.sentinels)
+        self.sentinels = [(host, int(port)) for host, _, port in places]
+        """The host and the port of each Sentinel port; empty unless they were asked for."""
         self._closed = False
         self._clients = WeakSet[Client]()
         self._admin = self.client(timeout=ANSWER_S)
@@ -123,6 +134,14 @@ class TemporaryCluster:
             ports["memcached"],
             f"http://{ports['dynamodb']}",
         )
+
+    def named_node(self) -> str | None:
+        """The node that most Sentinel ports name; None if none names any."""
+        self._check_open()
+        if not self.sentinels:
+            raise Misused("this cluster has no Sentinel ports: start it with sentinel=True")
+        named = named_nodes(filter(None, self._admin.admin.status().reports))
+        return next(filter(None, named), None)
 
     def client(self, **options: Any) -> Client:
         """A new client, with these arguments of `Client`. It is closed with the cluster."""
@@ -334,12 +353,13 @@ class TemporaryCluster:
             time.sleep(LOOK_S)
 
     def _is_whole(self) -> bool:
-        return all(
+        reports = self._admin.admin.status().reports
+        return sentinels_agree(filter(None, reports)) and all(
             report
             and report.writable
             and not (report.avoided or report.recovering or report.voteless)
             and all(peer.state == "up" for peer in report.peers)
-            for report in self._admin.admin.status().reports
+            for report in reports
         )
 
     # ---- events ----------------------------------------------------------------------------

@@ -21,7 +21,7 @@ ROLES = {str(role): role for role in Role}
 Action: TypeAlias = type | tuple[str, str]
 """The type of a message, or the protocol of a front door and one of its commands."""
 
-REDIS, MEMCACHED, DYNAMODB = "redis", "memcached", "dynamodb"
+REDIS, MEMCACHED, DYNAMODB, SENTINEL = "redis", "memcached", "dynamodb", "sentinel"
 
 UNLOGGED = (
     *(
@@ -71,4 +71,4 @@ def action_name(action: Action) -> str:
     if isinstance(action, type):
         return action.__name__
     door, command = action
-    return (command.upper() if door == REDIS else command).replace("|", " ")
+    return (command.upper() if door in (REDIS, SENTINEL) else command).replace("|", " ")

@@ -18,6 +18,7 @@ socket.
     storage.py      commits, flushes, the log
     backups.py      snapshots of nodes, and the blocks of a backup
     fronts.py       the front doors: clients of Redis and memcached
+    sentinel.py     the Sentinel port: when another node is named
     notifications.py  pub/sub, blocking pops and watches
     tables.py       the DynamoDB door
     scripts.py      Lua scripts; unions and random picks of collections
@@ -54,6 +55,7 @@ from kvnode.config.queues import *
 from kvnode.config.registers import *
 from kvnode.config.requests import *
 from kvnode.config.scripts import *
+from kvnode.config.sentinel import *
 from kvnode.config.settings import *
 from kvnode.config.storage import *
 from kvnode.config.tables import *

@@ -6,6 +6,8 @@ sentence. Never: changes while a node runs.
 
 from __future__ import annotations
 
+import re
+
 import msgspec
 
 from kvnode.config.collections import PAGE_BYTES_MAX, PAGE_BYTES_MIN
@@ -27,6 +29,7 @@ SHOULD_AGREE = (
     "allow_unenforced_settings",
     "redis_mode",
     "pubsub_counts",
+    "sentinel_master",
     "identities_digest",
 )
 """Settings that make the outcome of a request depend on the node that it reaches."""
@@ -141,6 +144,9 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     """The memory of all large requests together: their input, their values and their unread replies.
     Further ones wait. A single request may need more, and then runs alone."""
 
+    sentinel_master: str = "mymaster"
+    """The name under which clients ask the Sentinel port for a node."""
+
     def lasts(self, asked_ms: int) -> int:
         """How long a request may live: as was asked, by default `deadline_ms`, never beyond the
         write deadline.
@@ -191,6 +197,11 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
         if self.redis_mode not in ("strong", "quorum", "eventual"):
             found.append(
                 f"redis_mode must be strong, quorum or eventual, not {self.redis_mode[:40]!r}"
+            )
+        if not re.fullmatch(r"[A-Za-z0-9._-]{1,64}", self.sentinel_master):
+            found.append(
+                "sentinel_master must have 1 to 64 letters, digits and ._-, "
+                f"not {self.sentinel_master[:80]!r}"
             )
         for name in ("repair_interval_ms", "scrub_interval_ms"):
             if getattr(self, name) < 1_000:

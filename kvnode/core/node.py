@@ -30,6 +30,7 @@ from kvnode.core.healing.differing import Differing
 from kvnode.core.healing.hints import Hints
 from kvnode.core.healing.wiring import Healing
 from kvnode.core.liveness.membership import Membership
+from kvnode.core.liveness.naming import Naming
 from kvnode.core.liveness.recovery import WHOLE, Recovery
 from kvnode.core.liveness.tenures import HISTORY, Tenures
 from kvnode.core.losses import Losses
@@ -193,6 +194,7 @@ class Node:
             oldest_hint=lambda: self.shaping.oldest_kept(),
             on_epoch=lambda member: self.shaping.topology.want(member),
             on_silent=self._requesting.on_peer_silent,
+            on_direct_beat=lambda beat: self._naming.on_beat(beat),
         )
         """Who is up, as this node sees it; the simulator looks."""
         self._tenures = Tenures(
@@ -307,6 +309,12 @@ class Node:
         )
 
     # ---- the door --------------------------------------------------------------------------
+
+    def open_sentinel(self, address: str, connected: Callable[[NodeId], bool]) -> Naming:
+        """Take part in naming a node for clients. Its tick comes before that of the heartbeats."""
+        self._naming: Naming = Naming(self._local, self.membership, address, connected)
+        self._mechanisms.add(self._naming, quick=True)
+        return self._naming
 
     def intercept(self, kind: type, wrapper: Callable[[Handler, Address, Any], None]) -> None:
         """Give clients' messages of one kind to `wrapper`, which must pass them on to their handler."""

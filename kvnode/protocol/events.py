@@ -68,6 +68,15 @@ PEER_DOWN = _declare(
     logged_as=WARNING,
 )
 PEER_UP = _declare("peer_up", "liveness", INFO, "{node}: {before} -> up")
+SENTINEL_NAMES = _declare(
+    "sentinel_names", "sentinel", INFO, "the Sentinel port names {node}, at {address}"
+)
+SENTINEL_NAMES_NOBODY = _declare(
+    "sentinel_names_nobody",
+    "sentinel",
+    WARNING,
+    "the Sentinel port no longer names {before}, and knows of no other node that can serve",
+)
 PEER_RESTARTED = _declare(
     "peer_restarted", "incarnation", INFO, "{node} began incarnation {incarnation:d}"
 )

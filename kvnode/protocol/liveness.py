@@ -6,7 +6,8 @@ than `MEMBERS_MAX` entries.
 
 from __future__ import annotations
 
-from typing import Annotated, TypeAlias
+from enum import IntEnum
+from typing import Annotated, NamedTuple, TypeAlias
 
 from msgspec import Meta, Struct
 
@@ -57,12 +58,62 @@ class Alive(Struct, frozen=True, array_like=True, gc=False):
     """Whether it casts no ballot in some partitions, as just after its start."""
 
 
+class Fitness(IntEnum):
+    """How well a node could serve the clients that Sentinel ports send to it."""
+
+    UNFIT = 0
+    LAST_RESORT = 1
+    FIT = 2
+
+
+class NameChoice(Struct, frozen=True, array_like=True, gc=False):
+    """The node that Sentinel ports are to name. A choice of a higher term replaces it."""
+
+    term: Count
+    node: NodeId
+
+
+class SentinelState(Struct, frozen=True, array_like=True, gc=False):
+    """What a member with a Sentinel port adds to its heartbeats (docs/internals/sentinel.md)."""
+
+    address: DoorAddress
+    unheard: Annotated[tuple[NodeId, ...], Meta(max_length=config.MEMBERS_MAX)] = ()
+    fitness: Fitness = Fitness.UNFIT
+    choice: NameChoice | None = None
+
+
+class Named(NamedTuple):
+    """The node that a Sentinel port names."""
+
+    node: NodeId
+    address: str
+    """That of its Redis port."""
+    term: int
+
+
+class SentinelView(Struct, frozen=True, kw_only=True):
+    """All that the Sentinel port of one node knows."""
+
+    me: NodeId
+    address: str
+    cluster_id: int
+    named: Named | None
+    in_doubt: bool
+    """Whether another node may be named in a moment."""
+    others: dict[NodeId, str]
+    """The Sentinel ports of the members that are in contact."""
+    quorum: int
+    in_contact: int
+    """Members, with this one."""
+
+
 class Beat(Wire, frozen=True, tag=50):
     """A heartbeat."""
 
     rules = Rules(Role.NODE, EpochRule.NONE, control=True)
 
     alive: Alive
+    sentinel: SentinelState | None = None
 
 
 class Gossip(Wire, frozen=True, tag=51):

@@ -209,7 +209,7 @@ class DoorView(Struct, frozen=True, array_like=True, gc=False):
     """A front door of a node, and how much it is used."""
 
     protocol: Text
-    """`redis`, `memcached` or `dynamodb`."""
+    """`redis`, `memcached`, `dynamodb` or `sentinel`."""
     address: Text
     connections: int
     """Clients that are connected now."""
@@ -217,6 +217,8 @@ class DoorView(Struct, frozen=True, array_like=True, gc=False):
     """Commands since the boot."""
     per_s: float
     """Commands a second, lately."""
+    named: Text = ""
+    """Of a Sentinel port: the node that it names; empty for none."""
 
 
 class UnsupportedView(Struct, frozen=True, array_like=True, gc=False):

@@ -14,20 +14,25 @@ from contextlib import suppress
 from random import Random
 from typing import cast
 
+from msgspec.structs import replace
+
 from kvnode import config
 from kvnode.fronts.common.connection import Connection
 from kvnode.fronts.common.desk import Tell
+from kvnode.fronts.failover import Failover
 from kvnode.fronts.memcached.tally import Tally
 from kvnode.fronts.ports.clients import IN, Endpoint, PortClient, ProtocolPort, Socket, address_text
 from kvnode.fronts.ports.ports import Ports
 from kvnode.fronts.protocols import DESKS
 from kvnode.protocol.eventtype import Occurrence
+from kvnode.protocol.reports import DoorView
 from kvnode.protocol.types import Millis
 from kvnode.shell.closing import LingeringSockets, has_hung_up, unread_bytes
 from kvnode.shell.descriptors import DescriptorLimit
 
 TOO_MANY_CLIENTS = {
     "redis": b"-ERR max number of clients reached\r\n",
+    "sentinel": b"-ERR max number of clients reached\r\n",
     "memcached": b"ERROR Too many open connections\r\n",
     "dynamodb": b"HTTP/1.1 503 Too many open connections\r\nContent-Length: 0\r\n\r\n",
 }
@@ -186,6 +191,8 @@ class Doors(Ports):
         super().__init__(self.tcp, rng, tell)
         self.descriptors = self.tcp.descriptors
         self.tally = Tally()
+        self.failover: Failover | None = None
+        """None without a Sentinel port."""
 
     def open(
         self,
@@ -210,7 +217,15 @@ class Doors(Ports):
         counters = super().counters()
         if "memcached" in self.ports:
             counters["hits_memcached"], counters["misses_memcached"] = self.tally.lookups
-        return counters
+        return counters if self.failover is None else counters | self.failover.counters
+
+    def views(self) -> tuple[DoorView, ...]:
+        """Each port, how much it is used, and whom the Sentinel port names."""
+        named = self.failover.naming.named if self.failover is not None else None
+        return tuple(
+            replace(view, named=named.node) if named and view.protocol == "sentinel" else view
+            for view in super().views()
+        )
 
     def close(self) -> None:
         """Close every connection and every port."""

@@ -52,6 +52,8 @@ FLAGS = {
     "advertise_memcached": Flag("", "HOST:PORT that kvctl shows as the memcached address."),
     "dynamodb": Flag("", "HOST:PORT for DynamoDB clients (default: none)."),
     "advertise_dynamodb": Flag("", "HOST:PORT that kvctl shows and uses for DynamoDB."),
+    "sentinel": Flag("", "HOST:PORT to answer as a Redis Sentinel; needs --redis (default: none)."),
+    "advertise_sentinel": Flag("", "HOST:PORT announced to Sentinel clients."),
     "metrics": Flag("", "HOST:PORT for /metrics, /healthz and /readyz (default: none)."),
     "engine": Flag("sqlite", "Storage engine: sqlite (default), rocksdb or memory."),
     "durability": Flag("fsync", "Durability of a commit: fsync (default), os or none."),
@@ -60,7 +62,7 @@ FLAGS = {
     "key": Flag(None, "This node's key file, from `kvctl auth new --role node`."),
     "identities": Flag(None, "The file of authorized identities. SIGHUP reloads it."),
     "tls_cert": Flag(
-        None, "With --key: the TLS certificate of the Redis, memcached and DynamoDB ports (PEM)."
+        None, "With --key: the TLS certificate of the ports for clients of other protocols (PEM)."
     ),
     "tls_key": Flag(None, "The private key of --tls-cert (PEM)."),
     "config": Flag(None, "A TOML file of flags and settings."),

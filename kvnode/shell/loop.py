@@ -21,6 +21,7 @@ import zmq
 
 from kvnode import config
 from kvnode.core.driver import Driver
+from kvnode.core.liveness.naming import Naming
 from kvnode.core.node import Node
 from kvnode.core.state.outbox import Turn
 from kvnode.core.topology.negotiation import RANGES
@@ -89,6 +90,7 @@ class Loop:
         os.set_blocking(self._stop_write, False)
         self._stop_by: Millis = 0
         """When a clean stop ends at the latest; 0 until one begins."""
+        self._naming: Naming | None = None
         self.failure: Occurrence | None = None
         """Why the node stopped by itself; None while it runs."""
 
@@ -96,6 +98,19 @@ class Loop:
     def left(self) -> bool:
         """Whether the node has left the cluster, as it was asked to."""
         return self._node.shaping.topology.left
+
+    def serve_sentinel(self, naming: Naming) -> None:
+        """Before `run`: let each turn tend the Sentinel port. Other nodes pay nothing for that."""
+        assert self._doors is not None and self._doors.failover is not None
+        failover, self._naming = self._doors.failover, naming
+
+        def look(turn: Turn) -> None:
+            failover.on_turn(self._local.now)
+            self._look(turn)
+            if naming.may_stop and not self._stop_by:
+                self.stop()
+
+        self._driver = Driver(self._node, self._engine, self._transport, look)
 
     def stop(self) -> None:
         """End `run` soon. Safe to call from a signal handler."""
@@ -322,7 +337,12 @@ class Loop:
         if self._stop_by:
             return
         self.turn()
-        self._stop_by = self._local.now + config.STOP_S_MAX * 1000 - config.STOP_LINGER_MS
+        began = self._local.now
+        if self._naming is not None:
+            began = self._naming.resign()
+            if not self._naming.may_stop:
+                return
+        self._stop_by = began + config.STOP_S_MAX * 1000 - config.STOP_LINGER_MS
         self._driver.stop(MARK)
         if self._doors is not None:
             self._doors.stop()

@@ -23,7 +23,7 @@ from kvnode.auth.certificates import Validity, utc_text, validity_of, validity_o
 from kvnode.auth.guard import Guard, Login
 from kvnode.auth.identities import AuthProblem, Identities, key_text
 from kvnode.auth.keyfile import CurveKey, read_identities, read_key
-from kvnode.auth.roles import DYNAMODB, MEMCACHED, REDIS, Role
+from kvnode.auth.roles import DYNAMODB, MEMCACHED, REDIS, SENTINEL, Role
 from kvnode.auth.tls import HandshakeBudget, accept_tls, server_context
 from kvnode.auth.zap import UNFINISHED, ZapHandler
 from kvnode.config import keystate
@@ -146,7 +146,7 @@ class Security:
         if cert is None or key is None:
             return
         tls = {REDIS: server_context(cert, key), MEMCACHED: server_context(cert, key, listed)}
-        tls[DYNAMODB] = tls[REDIS]
+        tls[DYNAMODB] = tls[SENTINEL] = tls[REDIS]
         validity = validity_of_file(cert)
         if valid_at is not None and (problem := validity.problem(valid_at)):
             raise AuthProblem(problem)

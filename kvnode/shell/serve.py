@@ -16,6 +16,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -25,6 +26,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.functions import Reply
+from kvnode.core.liveness.naming import Naming
 from kvnode.core.node import Node
 from kvnode.core.placement.founding import is_loopback, parse_address
 from kvnode.core.state.local import Local
@@ -33,6 +35,7 @@ from kvnode.fronts.common.asking import Ask
 from kvnode.fronts.common.connection import Connection
 from kvnode.fronts.common.databases import FLUSH_BEGINS, FLUSH_ENDS
 from kvnode.fronts.dynamodb.connection import HttpConnection, HttpDoor
+from kvnode.fronts.failover import Failover
 from kvnode.fronts.memcached.about import node_stats
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.memcached.guarded import GuardedMemcached
@@ -43,6 +46,8 @@ from kvnode.fronts.redis.cluster import Guide
 from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.fronts.redis.guarded import GuardedRedis
 from kvnode.fronts.redis.scripts.requests import ScriptCache
+from kvnode.fronts.redis.sentinel.commands import Sentinel
+from kvnode.fronts.redis.sentinel.connection import GuardedSentinel, SentinelConnection
 from kvnode.protocol import events
 from kvnode.protocol.messages import Event
 from kvnode.protocol.reports import Setting
@@ -88,7 +93,7 @@ class Launch(NamedTuple):
     """Its name, advertised address and labels."""
     listen: str
     doors: Mapping[str, Place]
-    """Protocol -> where clients of `redis`, `memcached` and `dynamodb` come in."""
+    """Protocol -> where clients of `redis`, `memcached`, `dynamodb` and `sentinel` come in."""
     cluster: str
     """The name of the cluster, if one was given."""
     seeds: tuple[str, ...]
@@ -218,9 +223,11 @@ def assemble(
         on_bug=lambda sender, message, bug: loop.on_bug(sender, message, bug),
     )
     destructive = DestructiveCommands(node, trail)
-    doors = None
+    doors = naming = None
+    if "sentinel" in launch.doors:
+        naming = node.open_sentinel(launch.doors["sentinel"].advertised, transport.connected)
     if launch.doors:
-        doors = open_doors(node, transport, launch.doors, launch.allow_faults, destructive)
+        doors = open_doors(node, transport, launch.doors, launch.allow_faults, destructive, naming)
     if "redis" in launch.doors:
         node.membership.redis = told_door(launch.me.address, launch.doors["redis"].advertised)
     loop = Loop(
@@ -233,6 +240,8 @@ def assemble(
         destructive=destructive,
         lost_storage=engine.lost_storage,
     )
+    if naming is not None:
+        loop.serve_sentinel(naming)
     archive = Archive(launch.history, identity.boot, engine.stats().disk_headroom_bytes // 2)
     loop.recorder = recorder = Recorder(node, transport, (engine.syncs, faults.syncs), archive)
     if launch.monitor is not None:
@@ -275,6 +284,7 @@ def open_doors(
     places: Mapping[str, Place],
     allow_faults: bool,
     destructive: DestructiveCommands | None = None,
+    naming: Naming | None = None,
 ) -> Doors:
     """Let other clients in: protocol -> where. Raises `CannotServe`."""
     guide = Guide(
@@ -323,6 +333,9 @@ def open_doors(
         return about.tell(ask, connection.number)
 
     doors: Doors = Doors(rng, tell, admit)
+    if naming is not None:
+        speaker = GuardedSentinel if security else SentinelConnection
+        spoken["sentinel"] = partial(speaker, sentinel=wire_sentinel(node, naming, doors, about))
     for protocol, place in places.items():
         address, port = place.listen, int(place.listen.rpartition(":")[2])
         try:
@@ -333,6 +346,14 @@ def open_doors(
             raise CannotServe(why) from error
     transport.doors = doors
     return doors
+
+
+def wire_sentinel(node: Node, naming: Naming, doors: Doors, about: About) -> Sentinel:
+    """Give the ports their failover. Returns what answers at the Sentinel port."""
+    sentinel = Sentinel(node.local.settings.sentinel_master, naming.view)
+    doors.failover = Failover(doors, naming, sentinel)
+    about.errors.on_unserved = doors.failover.on_unserved
+    return sentinel
 
 
 def save_first_ring(engine: Engine, get: Callable[[], Ring]) -> None:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from kvnode.protocol.ring import SPREAD
-from kvnode.sim.cases.case import DYNAMODB, EITHER, GROUPS, NATIVE, SHARED, Case, Load
+from kvnode.sim.cases.case import DYNAMODB, EITHER, GROUPS, NATIVE, SENTINEL, SHARED, Case, Load
 from kvnode.sim.cases.profiles import PROFILES, with_nemesis
 from kvnode.sim.cases.variations import copies_of, vary
 from kvnode.sim.workloads.features import pairs_of
@@ -23,7 +23,14 @@ from kvnode.sim.world.clock import derive
 MIXED, ANY_CLIENTS = "mixed", "any"
 DENSER = 6
 """Runs with transactions are short: their faults and changes come and go so many times as fast."""
-SOLO = {NATIVE: 1, "redis": 1, "transactions": DENSER, DYNAMODB: DENSER, GROUPS: DENSER}
+SOLO = {
+    NATIVE: 1,
+    "redis": 1,
+    "transactions": DENSER,
+    DYNAMODB: DENSER,
+    GROUPS: DENSER,
+    SENTINEL: 1,
+}
 """The workloads that can run alone, each with the pace of its faults."""
 IN_MIXED = "listeners,watch,cache,jobs,sizes,crowd,connections,arrivals,backups,restore,dynamodb"
 

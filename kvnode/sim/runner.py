@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from kvnode.config import Settings
 from kvnode.sim.cases import variations
-from kvnode.sim.cases.case import GROUPS, NATIVE, Case
+from kvnode.sim.cases.case import GROUPS, NATIVE, SENTINEL, Case
 from kvnode.sim.cases.limits import in_force, tiny_limits
 from kvnode.sim.cases.report import CaseReport
 from kvnode.sim.cases.sides import sides
@@ -28,6 +28,7 @@ from kvnode.sim.workloads.backups import planned_restore
 from kvnode.sim.workloads.base import HEALS_WITHIN_MS, RunContext, Tools, Workload
 from kvnode.sim.workloads.nemesis import Nemesis
 from kvnode.sim.workloads.registry import selected
+from kvnode.sim.workloads.sentinels import has_port
 from kvnode.sim.world.clock import START, millis, tenths
 from kvnode.sim.world.timeline import Tell
 from kvnode.sim.world.world import NoProgress, World
@@ -103,6 +104,7 @@ def _world_of(case: Case, tools: Tools, tell: Tell | None) -> World:
         tell=tell,
         upgrading=case.upgrades,
         placement=case.placement,
+        has_sentinel=lambda node: SENTINEL in case.workloads and has_port(case.seed, node),
     )
     world.native = tools.library(world)
     return world

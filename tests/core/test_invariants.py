@@ -79,7 +79,9 @@ def test_no_mechanism_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
     asked: set[type] = set()
     for kind in found:
         monkeypatch.setattr(kind, "check_invariants", noting(kind, asked))
-    Hand().node.check_invariants()
+    node = Hand().node
+    node.open_sentinel("n1:26379", lambda peer: True)
+    node.check_invariants()
     forgotten = [kind.__name__ for kind in found if kind not in asked]
     assert not forgotten, f"`Node.check_invariants` does not reach {forgotten}"
 

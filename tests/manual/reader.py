@@ -21,7 +21,7 @@ from kvctl import Client
 from kvctl.cli.line.parser import parse_line
 from kvctl.client.errors import KvError
 from kvctl.local.reserve import Reservation
-from kvctl.local.spec import DOOR_PORTS
+from kvctl.local.spec import DOOR_PORTS, SENTINEL_PORTS
 from tests.conftest import Kvctl, Ran, eventually
 from tests.harness.kvctl.terminal import Terminal
 from tests.harness.source import ROOT
@@ -29,7 +29,7 @@ from tests.manual.pages import Example, examples
 from tools.live.procs import free_ports
 from tools.live.warm import LIMITS, warm
 
-PORT = re.compile(r"\b([789]|10)([01])0([1-9])\b")
+PORT = re.compile(r"\b([789]|1[01])([01])0([1-9])\b")
 """7001 to 7009 and 7101 to 7109, and the ports of the doors above them."""
 HOST = re.compile(r"[\w.\]-]+(?=:\d{4,5}\b)|(?<= -h )\S+")
 SHELL = re.compile(r"[|<>$&;]")
@@ -75,7 +75,8 @@ class Reader:
                 pytest.skip(f"{tool} is not installed")
         self.kvctl = kvctl
         self.names: dict[str, object] = {}
-        self._reserved = [Reservation(9, in_a_row=True, beside=DOOR_PORTS) for _ in range(2)]
+        beside = (*DOOR_PORTS, SENTINEL_PORTS)
+        self._reserved = [Reservation(9, in_a_row=True, beside=beside) for _ in range(2)]
         self.first = [reserved.ports[0] for reserved in self._reserved]
         monkeypatch.chdir(kvctl.home.parent)
         monkeypatch.setenv("KVCTL_HOME", str(kvctl.home))
@@ -118,7 +119,7 @@ class Reader:
         if text.startswith("kvctl serve") and "--port" not in text:
             text += f" --port {free_ports(1)[0]}"
         assert set(HOST.findall(text)) <= {"127.0.0.1", "localhost"}, f"not on loopback: {text}"
-        assert not re.search(r"redis-cli(?!.* -p [89][01]0\d)", text), f"names no port: {text}"
+        assert not re.search(r"redis-cli(?!.* -p ([89]|11)[01]0\d)", text), f"names no port: {text}"
         text = PORT.sub(
             lambda port: str(
                 self.first[int(port[2])] + 1_000 * (int(port[1]) - 7) + int(port[3]) - 1

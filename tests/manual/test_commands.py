@@ -176,7 +176,9 @@ def test_no_command_hides_from_the_tests_of_examples() -> None:
         indented = re.findall(r"(?m)^(?:    \S| +```|~~~).*", FENCE.sub("", read(page)))
         hidden += [f"{page}: {line}" for line in indented]
         for language, block in FENCE.findall(read(page)):
-            assert language in ("sh", "python", "toml", "text"), f"{page}: {block}"
+            # `make test-failover` runs the configurations of libraries in other languages.
+            others = ("js", "ruby") if page == "docs/failover.md" else ()
+            assert language in ("sh", "python", "toml", "text", *others), f"{page}: {block}"
             assert language != "python" or page not in ON_HOSTS, f"{page}: {block}"
             if language == "text":
                 lines = re.findall(rf"(?m)^\s*(?:\$ |(?:{PROGRAM}|make) [a-z-]).*", block)

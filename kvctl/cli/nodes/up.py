@@ -145,6 +145,12 @@ def up(
         int | None,
         typer.Option(metavar="PORT", min=1, max=65535, help="Port of n1 for DynamoDB clients."),
     ] = None,
+    sentinel: Annotated[
+        int | None,
+        typer.Option(
+            metavar="PORT", min=1, max=65535, help="Port of n1 as a Redis Sentinel (default: none)."
+        ),
+    ] = None,
     metrics: Annotated[
         int | None,
         typer.Option(metavar="PORT", min=0, max=65535, help="Port of n1 for Prometheus; 0: none."),
@@ -155,6 +161,9 @@ def up(
     ] = False,
     no_dynamodb: Annotated[
         bool, typer.Option("--no-dynamodb", help="Disable the DynamoDB port.")
+    ] = False,
+    no_sentinel: Annotated[
+        bool, typer.Option("--no-sentinel", help="Disable the Sentinel port.")
     ] = False,
     secure: Annotated[
         bool, typer.Option("--secure", help="Require authentication; see `kvctl auth`.")
@@ -185,6 +194,7 @@ def up(
         "redis": door_port("redis", redis, shut=no_redis or fronts is False),
         "memcached": door_port("memcached", memcached, shut=no_memcached or fronts is False),
         "dynamodb": door_port("dynamodb", dynamodb, shut=no_dynamodb or fronts is False),
+        "sentinel": door_port("sentinel", sentinel, shut=no_sentinel or fronts is False),
         "metrics": metrics,
     }
     asked: dict[str, int | str | None] = {
@@ -337,6 +347,8 @@ def with_doors(
     above |= {
         name: port and port - spec.base_port for name, port in ports.items() if port is not None
     }
+    if above.get("sentinel") and not above.get("redis"):
+        raise Usage("the Sentinel port needs the Redis port: add --redis PORT, or --no-sentinel")
     metrics_above = above.pop("metrics", spec.metrics_above)
     spec = msgspec.structs.replace(
         spec,
@@ -345,6 +357,7 @@ def with_doors(
         redis_above=above.get("redis", 0),
         memcached_above=above.get("memcached", 0),
         dynamodb_above=above.get("dynamodb", 0),
+        sentinel_above=above.get("sentinel", 0),
         dynamodb_chosen=kept or ports["dynamodb"] is not None,
     )
     used = [int(address.rpartition(":")[2]) for address in spec.listens(*spec.nodes)]
@@ -468,6 +481,7 @@ def contradictions(cluster: Cluster, asked: dict[str, int | str | None]) -> str:
         "redis": 0,
         "memcached": 0,
         "dynamodb": 0,
+        "sentinel": 0,
         "metrics": 0,
         **{protocol: spec.base_port + above for protocol, above in spec.above.items()},
     }
@@ -553,6 +567,8 @@ def advise(ctl: Ctl, cluster: Cluster) -> None:
     door = cluster.spec.doors(cluster.spec.nodes[0]).get("redis")
     if door and cluster.running():
         ctl.note("For Redis clients: " + redis_cli(cluster, door.rpartition(":")[2]))
+    if cluster.spec.sentinels and cluster.running():
+        ctl.note(f"For Sentinel clients: {','.join(cluster.spec.sentinels)}")
     if (endpoint := dynamodb_endpoint(cluster.spec)) and cluster.running():
         ctl.note(f"For DynamoDB clients: export AWS_ENDPOINT_URL_DYNAMODB={endpoint}")
     if metrics := cluster.spec.doors(cluster.spec.nodes[0]).get("metrics"):

@@ -108,6 +108,8 @@ def _report_facts(row: NodeRow, report: NodeReport, width: int) -> list[Line]:
         misses = report.counters.get(f"misses_{door.protocol}", 0)
         if hits or misses:
             clients += f", hits {count(hits)}, misses {count(misses)}"
+        if door.protocol == "sentinel":
+            clients += f", names {show(door.named) or 'nobody'}"
         facts.append((show(door.protocol), f"{show(door.address)}, {clients}", "plain"))
     return [line for name, text, tone in facts for line in fact(name, text, width, tone)]
 

@@ -11,6 +11,7 @@ from kvctl.console.model.view import ClusterView, NodeRow, fault_name
 from kvctl.console.text import cells
 from kvctl.console.text.figures import count, rate, share, size, span, took
 from kvctl.console.widgets.tones import Cell
+from kvctl.facts.sentinels import named_nodes
 from kvctl.render.fields import Row, TableField, TableFields, toned
 from kvctl.render.sparklines import spark
 from kvnode.protocol.reports import NodeReport
@@ -70,6 +71,13 @@ def _faults_and_silence(node: ListedNode) -> str:
     return "; ".join(filter(None, (_faults(node), "" if node.row.fresh else silence)))
 
 
+def _named_by(node: ListedNode) -> str | None:
+    """How many of the Sentinel ports that answer name this node."""
+    named = named_nodes(filter(None, (row.current for row in node.view.rows)))
+    by = named.get(node.row.id)
+    return f"{len(by)}/{sum(map(len, named.values()))}" if by else None
+
+
 def _note(text: str) -> Cell:
     return (text, "warn") if text else ("-", "dim")
 
@@ -110,11 +118,13 @@ SEEN = NodeField("SEEN", lambda n: f"{n.row.seen_by}/{n.row.observers}", right=T
 KEYS = NodeField("KEYS", lambda n: n.report and n.report.keys, count, right=True, rank=2)
 DATA = NodeField("DATA", lambda n: n.report and n.report.value_bytes, size, right=True, rank=4)
 FAULT = NodeField("FAULT", _faults, _note, flex=True, rank=1)
-BRIEF = TableFields(STATE, NAME, SIDE, OPS, P99, HINTS, SEEN, KEYS, DATA, FAULT)
+NAMED = NodeField("NAMED", _named_by, toned(str, "bright"), right=True, rare=True)
+BRIEF = TableFields(STATE, NAME, SIDE, NAMED, OPS, P99, HINTS, SEEN, KEYS, DATA, FAULT)
 FULL = TableFields[ListedNode](
     STATE,
     NAME,
     SIDE,
+    NAMED,
     KEYS,
     DATA,
     HINTS,

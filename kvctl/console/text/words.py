@@ -27,13 +27,14 @@ COMMON = {
     "OWNS": "the share of all partitions of which it has a copy.",
     "CLIENTS": "connections of Redis and memcached clients.",
     "COMMANDS/S": "the commands of these clients, per second.",
+    "NAMED": "how many Sentinel ports send their clients to this node.",
     "FAULT": "what was broken on purpose. Screen 6 has the details.",
     "PART": "the number of the partition.",
     "arc": "a few partitions, in the colour of the first owner of one of them. It is dark while "
     "that node is unreachable, and thick and red without a quorum.",
     "exchange": "two owners compare a partition and send each other what is missing.",
 }
-NODE = ("ST", "SIDE", "HINTS", "P99", "SEEN", "KEYS", "DATA", "FAULT")
+NODE = ("ST", "SIDE", "NAMED", "HINTS", "P99", "SEEN", "KEYS", "DATA", "FAULT")
 
 
 def _of(*names: str, **others: str) -> dict[str, str]:
@@ -142,7 +143,7 @@ WORDS: Mapping[str, Mapping[str, str]] = {
         "WAITED FOR": "the likely cause: a disk, the node's queue, a script, other replicas, or "
         "another request that held the key.",
         "CLIENT": "all connections with the same host, name and user.",
-        "PROTOCOL": "native (kvctl and the Python client), redis, memcached or dynamodb.",
+        "PROTOCOL": "native (kvctl and the Python client), redis, memcached, dynamodb or sentinel.",
         "USER": "the identity, in a secured cluster.",
         "CONNS": "connections that are open now.",
         "NODES": "the nodes that the client is connected to.",

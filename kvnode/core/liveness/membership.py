@@ -41,6 +41,7 @@ from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
 from kvnode.protocol import causes, events
+from kvnode.protocol.liveness import SentinelState
 from kvnode.protocol.messages import Alive, Beat, Gossip, PeerView, Suspicion
 from kvnode.protocol.requests import HEDGING_PROTOCOL
 from kvnode.protocol.ring import majority
@@ -80,14 +81,18 @@ class Membership:
         oldest_hint: Callable[[], int],
         on_epoch: Callable[[NodeId], None],
         on_silent: Callable[[NodeId], None],
+        on_direct_beat: Callable[[Beat], None],
     ) -> None:
         """`oldest_hint`: since when this node has kept what others may lack; 0 for nothing.
         `on_epoch` is told of each member that holds a later ring than this node, and `on_silent` of
-        each that falls silent.
+        each that falls silent. With a Sentinel port, `on_direct_beat` gets each member's newest heartbeat.
         """
         self._local = local
         self.redis = ""
         """Where this node lets in clients of Redis. The shell says so as soon as it does."""
+        self.sentinel: SentinelState | None = None
+        """What `naming.py` has to say; None without a Sentinel port."""
+        self._on_direct_beat = on_direct_beat
         self._oldest_hint = oldest_hint
         self._on_epoch = on_epoch
         self._on_silent = on_silent
@@ -245,7 +250,12 @@ class Membership:
         if seen is not None and alive.incarnation < seen.alive.incarnation:
             # It has forgotten one of its lives: its disk is a new one, or a copy from the past.
             self._local.outbox.tell(sender, Gossip((seen.alive,)))
-        return self._take(alive, sender)
+        self._take(alive, sender)
+        if self.sentinel is not None and seen is not None:
+            newest = seen.alive.incarnation, seen.alive.heartbeat
+            if (alive.incarnation, alive.heartbeat) == newest:
+                self._on_direct_beat(beat)
+        return None
 
     def on_gossip(self, sender: NodeId, gossip: Gossip) -> None:
         """A member sends its table."""
@@ -363,6 +373,12 @@ class Membership:
         self._stopping = True
         self._next_beat = 0.0
 
+    def announce_sentinel(self, state: SentinelState) -> None:
+        """Tell all members at the next tick of a change at this node's Sentinel port."""
+        self.sentinel = state
+        if self._small:
+            self._next_beat = 0.0
+
     def _forgive(self, passed: Millis) -> None:
         """If this node was not listening, nobody is suspected for the silence."""
         stalled = passed > config.STALL_MS
@@ -442,8 +458,8 @@ class Membership:
         )
         for node in [n for n, seen in self._seen.items() if seen.state != UP or n in self._against]:
             self._judge(node, self._seen[node])
-        if self._small or self._stopping:
-            beat = Beat(self._me)
+        if self._small or self._stopping or self.sentinel is not None:
+            beat = Beat(self._me, self.sentinel)
             for node in self._seen:
                 local.outbox.tell(node, beat)
 

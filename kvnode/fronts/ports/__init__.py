@@ -1,4 +1,4 @@
-"""What the three ports decide about their connections. Real and simulated nodes run the same code.
+"""What the ports decide about their connections. Real and simulated nodes run the same code.
 
 ports.py        when to read, parse, send and close. Read this first
 sockets.py      what it needs from the shell or the simulator

@@ -23,5 +23,6 @@ answers.py       replies that need neither node nor connection: settings, users,
 about.py         what a node tells of itself: INFO, TIME and the like
 census.py        the keys of each database, counted for INFO
 slowlog.py       SLOWLOG
+sentinel/        the Sentinel port
 cluster.py       CLUSTER SLOTS and the like, and which node is better for a key
 """

@@ -178,6 +178,11 @@ def echo(args: Args) -> Request:
     return Known(args[0])
 
 
+def role(args: Args) -> Request:
+    """ROLE: clients check it after a Sentinel has sent them here."""
+    return Known((b"master", 0, ()))
+
+
 def asking(args: Args) -> Request:
     """ASKING."""
     return Known(OK)

@@ -84,7 +84,7 @@ class Guide:
             if self._open(node):
                 if neighbours.epoch_of(node) < ring.epoch or self._lags(node):
                     return None
-                host, port = _endpoint(neighbours.door_of(node))
+                host, port = endpoint_of(neighbours.door_of(node))
                 return Problem(f"MOVED {slot} {host}:{port}")
         return None
 
@@ -156,11 +156,11 @@ class Guide:
     # ---- in the forms of Redis -----------------------------------------------------------------
 
     def _place(self, ring: Ring, node: NodeId) -> Reply:
-        host, port = _endpoint(self._neighbours.door_of(node))
+        host, port = endpoint_of(self._neighbours.door_of(node))
         return (host.encode(), port, _name(ring, node), Pairs(()))
 
     def _shard(self, ring: Ring, member: Member, stretches: list[Stretch]) -> Reply:
-        host, port = _endpoint(self._neighbours.door_of(member.id))
+        host, port = endpoint_of(self._neighbours.door_of(member.id))
         health = b"online" if self._up(member.id) else b"fail"
         facts: tuple[tuple[Reply, Reply], ...] = (
             (b"id", _name(ring, member.id)),
@@ -176,7 +176,7 @@ class Guide:
 
     def _line(self, ring: Ring, member: Member, stretches: list[Stretch]) -> str:
         """The port behind the `@` is the one at which nodes talk to each other."""
-        host, port = _endpoint(self._neighbours.door_of(member.id))
+        host, port = endpoint_of(self._neighbours.door_of(member.id))
         inner = member.address.rpartition(":")[2]
         up = self._up(member.id)
         flags = ("myself," if member.id == self._me else "") + ("master" if up else "master,fail")
@@ -204,12 +204,16 @@ class Guide:
         return "".join(f"{name}:{value}\r\n" for name, value in rows.items()).encode()
 
 
-def _endpoint(door: str) -> tuple[str, int]:
+def endpoint_of(door: str) -> tuple[str, int]:
     """Host and port, as clients dial them: Redis puts no brackets around IPv6."""
     host, _, port = door.rpartition(":")
     return host.strip("[]"), int(port)
 
 
 def _name(ring: Ring, node: NodeId) -> bytes:
+    return run_id(ring.cluster_id, node)
+
+
+def run_id(cluster_id: int, node: str) -> bytes:
     """The forty digits by which Redis names a node. They stay the same for as long as its name."""
-    return blake2b(f"{ring.cluster_id}/{node}".encode(), digest_size=20).hexdigest().encode()
+    return blake2b(f"{cluster_id}/{node}".encode(), digest_size=20).hexdigest().encode()

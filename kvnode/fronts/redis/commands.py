@@ -27,7 +27,7 @@ def look_up(command: Sequence[bytes]) -> Spec | Problem:
     name = command[0].decode("latin-1").lower()
     spec = SPECS.get(name) if "|" not in name else None
     if spec is None:
-        return _unknown(command)
+        return unknown_command(command)
     if name in PARENTS and len(command) > 1:
         word = command[1].decode("latin-1")
         spec = SPECS.get(f"{name}|{word.lower()}")
@@ -39,7 +39,8 @@ def look_up(command: Sequence[bytes]) -> Spec | Problem:
     return spec
 
 
-def _unknown(command: Sequence[bytes]) -> Problem:
+def unknown_command(command: Sequence[bytes]) -> Problem:
+    """Redis' error for a command that it does not have."""
     shown = ""
     for arg in command[1:]:
         if len(shown) >= SHOWN_BYTES:

@@ -73,6 +73,7 @@ ERROR_WORDS = frozenset(
     b"BUSY BUSYGROUP CLUSTERDOWN ERR EXECABORT LOADING NOAUTH NOGROUP NOPERM NOPROTO NOSCRIPT "
     b"NOTBUSY OOM TRYAGAIN UNSURE WRONGPASS WRONGTYPE".split()
 )
+UNSERVED_WORDS = frozenset(b"CLUSTERDOWN LOADING TRYAGAIN UNSURE".split())
 
 AT_ONCE = {"exec", "discard", "multi", "watch", "quit", "reset"}
 """Commands that a transaction does not queue."""
@@ -222,6 +223,8 @@ class RedisConnection(Connection):
             kind = word.decode() if word in ERROR_WORDS else OTHER_ERROR
             self.usage.errors[kind] += 1
             self._errors.counts[kind] += 1
+            if word in UNSERVED_WORDS:
+                self._errors.on_unserved(self.number)
 
     def _report_unsupported(self, name: str) -> None:
         if name:

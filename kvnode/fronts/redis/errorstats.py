@@ -20,6 +20,8 @@ class ErrorStats:
         """Error replies by their first word, which comes from a fixed list."""
         self.on_unsupported: Callable[[str, int], None] = lambda command, connection: None
         """Tells the node of such a command, with the number of its connection."""
+        self.on_unserved: Callable[[int], None] = lambda connection: None
+        """Tells of an error that another node might not give (`fronts/failover.py`)."""
 
     def rows(self, unsupported: Iterable[UnsupportedView]) -> dict[str, str]:
         """The section of INFO."""

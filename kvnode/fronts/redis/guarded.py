@@ -87,7 +87,7 @@ class GuardedRedis(RedisConnection, Guarded):
             problem = self._refusal(command) if self._deferred is None else None
             if problem is None:
                 limited = self.login.scope is not None and command[0].lower() == b"info"
-                super()._accept_all([without_keyspace(command) if limited else command])
+                super()._accept_all([self._scoped_info(command) if limited else command])
             elif problem is NO_AUTH:  # what a stranger sends is not reported
                 self._spoilt = True
                 self._pipeline.add(Known(problem), self._packer())
@@ -96,6 +96,9 @@ class GuardedRedis(RedisConnection, Guarded):
             if self._closing:
                 break
         return None
+
+    def _scoped_info(self, command: Command) -> Command:
+        return without_keyspace(command)
 
     def _refusal(self, command: Command) -> Problem | None:
         """Why this connection may not send a command; None if it may."""

@@ -358,6 +358,7 @@ client|getredir  2 -     0 0 0 read  any    answers.no_redirect     Always -1, b
 server
 dbsize            1 readonly,fast 0 0 0 read  db   scans.dbsize              How many keys there are
 time              1 fast          0 0 0 read  any  about.tell                The time of day of the node
+role              1 fast          0 0 0 read  any  answers.role              Always master, because every node takes writes
 info             -1 -             0 0 0 read  info connection._info          Facts about the node
 flushdb          -1 write         0 0 0 admin db   databases.flushdb         Deletes the keys of this database, if that is allowed
 flushall         -1 write         0 0 0 admin -    databases.flushall        Deletes all keys, where the operator allows it

@@ -20,14 +20,14 @@ sort sort_ro swapdb
 """Those that a script of Redis may call."""
 _NOT_IN_SCRIPTS = """
 auth client config debug discard eval eval_ro evalsha evalsha_ro exec function hello multi psubscribe
-punsubscribe quit reset script ssubscribe subscribe sunsubscribe unsubscribe unwatch watch
+punsubscribe quit reset role script ssubscribe subscribe sunsubscribe unsubscribe unwatch watch
 """
 """Commands of ours that Redis refuses to its scripts, too."""
 _IN_SCRIPTS = frozenset((*TOP, *_MISSING.split())).difference(_NOT_IN_SCRIPTS.split())
 
 _OTHERS = """
 acl bgrewriteaof bgsave commandlog delex delifeq digest failover fcall fcall_ro hotkeys latency module
-monitor msetex pfdebug pfselftest psync replconf replicaof restore-asking role save sentinel shutdown
+monitor msetex pfdebug pfselftest psync replconf replicaof restore-asking save sentinel shutdown
 slaveof sync vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim
 waitaof xackdel xcfgset xdelex xnack
 """

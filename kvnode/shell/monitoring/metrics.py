@@ -131,6 +131,10 @@ def _connections(sample: Figures) -> Value:
     return {(protocol,): count for protocol, count in counts.items()}
 
 
+def _sentinel_named(sample: Figures) -> Value:
+    return {(door.named,): 1 for door in sample.report.doors if door.protocol == "sentinel"}
+
+
 def _certificate_dates(sample: Figures, doors: str, clients: str) -> Value:
     uses = {doors: "doors", clients: "clients"}
     return {(uses[s.name],): int(s.value) for s in sample.report.settings if s.name in uses}
@@ -217,8 +221,14 @@ METRICS = (
              _of_caches("full"), ("db",)),
     Declared("connections", "Open connections, of clients and of other nodes.", _connections,
              ("protocol",)),
-    Declared("commands_total", "Commands of Redis, memcached and DynamoDB clients.",
+    Declared("commands_total", "Commands of Redis, Sentinel, memcached and DynamoDB clients.",
              lambda s: {(door.protocol,): door.commands for door in s.report.doors}, ("protocol",)),
+    Declared("sentinel_named", "1 for the node that the Sentinel port names, or for an empty name.",
+             _sentinel_named, ("named",)),
+    Declared("sentinel_switches_total", "How often the Sentinel port has named another node.",
+             _counter("sentinel_switches")),
+    Declared("connections_sent_away_total", "Connections closed so that their clients ask a Sentinel.",
+             _counter("connections_sent_away")),
     Declared("dynamodb_errors_total", "Calls of DynamoDB clients that ended with an error.",
              _table_errors, ("error",)),
     Declared("dynamodb_job_failures_total", "Backfills, deletions and expiries that had to restart.",

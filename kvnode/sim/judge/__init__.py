@@ -15,5 +15,6 @@ notifications.py  subscribers and waiters
 jobs.py         the elements of large collections; `pages.py` their stored pages
 groups.py       a consumer group delivers each entry, and only once as new
 lifetimes.py    a key that is deleted again and again loses nothing else, and nothing returns
+naming.py       Sentinel ports soon name one serving node, and keep naming it
 refusals.py     a request beyond a size limit changes nothing
 """

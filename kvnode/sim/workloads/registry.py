@@ -17,6 +17,7 @@ from kvnode.sim.workloads.listeners import Listeners
 from kvnode.sim.workloads.native import NativeWorkload, RegisterWorkload
 from kvnode.sim.workloads.nemesis import Nemesis, TurnChecker
 from kvnode.sim.workloads.redis import RedisClients
+from kvnode.sim.workloads.sentinels import SentinelClients
 from kvnode.sim.workloads.shared.checker import SharedChecker
 from kvnode.sim.workloads.shared.clients import SharedClients
 from kvnode.sim.workloads.sizes import SizeClients
@@ -38,6 +39,7 @@ WORKLOADS: tuple[type[Workload], ...] = (
     RegisterWorkload,
     RedisClients,
     TransactionClients,
+    SentinelClients,
     Nemesis,
     TurnChecker,
     SizeClients,

@@ -15,18 +15,23 @@ from typing import TypeVar
 
 from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.content import OK
+from kvnode.core.liveness.naming import Naming
 from kvnode.core.metering.instruments import ClientDirectory
 from kvnode.core.state.local import Local
 from kvnode.fronts.common.asking import Ask
 from kvnode.fronts.common.connection import Connection
 from kvnode.fronts.dynamodb.connection import HttpConnection, HttpDoor
+from kvnode.fronts.failover import Failover
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.ports.clients import ProtocolPort
 from kvnode.fronts.ports.ports import Ports
 from kvnode.fronts.protocols import DESKS
 from kvnode.fronts.redis.connection import RedisConnection
+from kvnode.fronts.redis.errorstats import ErrorStats
+from kvnode.fronts.redis.sentinel.commands import Sentinel
+from kvnode.fronts.redis.sentinel.connection import SentinelConnection
 from kvnode.protocol.messages import Message
-from kvnode.protocol.types import Address, ClientId, Millis, NodeId, WallMillis
+from kvnode.protocol.types import MODES, Address, ClientId, Millis, NodeId, WallMillis
 from kvnode.sim.world.costs import TurnCost
 from kvnode.sim.world.sockets import SimSocket, SimSockets
 from kvnode.sim.world.timeline import Timeline, Trace
@@ -68,8 +73,8 @@ class SimDoor:
         self._wake = wake
         self._number = 0
 
-    def open(self, local: Local, cost: TurnCost) -> None:
-        """A boot begins."""
+    def open(self, local: Local, cost: TurnCost, naming: Naming | None = None) -> None:
+        """A boot begins. With `naming` it has a Sentinel port."""
         self._local = local
         self._sockets = SimSockets(cost, self._wake)
         self.ports = Ports(self._sockets, self._rng, _tell)
@@ -82,6 +87,14 @@ class SimDoor:
             ),
             "dynamodb": partial(HttpConnection, door=HttpDoor(self._node.encode())),
         }
+        self.failover: Failover | None = None
+        if naming is not None:
+            sentinel, errors = Sentinel(local.settings.sentinel_master, naming.view), ErrorStats()
+            self.failover = Failover(self.ports, naming, sentinel)
+            errors.on_unserved = self.failover.on_unserved
+            mode = MODES[local.settings.redis_mode]
+            machines["redis"] = partial(RedisConnection, mode=mode, errors=errors)
+            machines["sentinel"] = partial(SentinelConnection, sentinel=sentinel)
         for protocol, machine in machines.items():
             self.ports.add_port(ProtocolPort(protocol, machine, DESKS[protocol], self._node))
 
@@ -100,6 +113,10 @@ class SimDoor:
     def connect_memcached(self) -> MemcachedWire:
         """The same at the memcached port."""
         return self.connect_to("memcached", MemcachedWire)
+
+    def connect_sentinel(self) -> GuestWire:
+        """The same at the Sentinel port."""
+        return self.connect_to("sentinel", GuestWire)
 
     def connect_to(self, protocol: str, kind: type[WireT]) -> WireT:
         """A new connection of this kind."""
@@ -123,6 +140,8 @@ class SimDoor:
     def on_turn(self) -> None:
         """Before anything of a turn leaves."""
         ports, local = self.ports, self._local
+        if self.failover is not None:
+            self.failover.on_turn(local.now)
         ports.on_turn(local.now, local.cluster_wall)
         ports.cut_deaf(local.now)
         ports.warnings.clear()

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.driver import Driver
+from kvnode.core.liveness.naming import Naming
 from kvnode.core.node import Node
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Sends, Turn
@@ -62,6 +63,7 @@ class Surroundings(NamedTuple):
     upgrading: bool = False
     after_turn: Sequence[Callable[[SimNode], None]] = ()
     """Each is shown a machine that has had a turn."""
+    has_sentinel: Callable[[NodeId], bool] = lambda _: False
 
 
 class SimNode:
@@ -157,7 +159,11 @@ class SimNode:
         self._epoch = self.node.ring.epoch
         self._inbox: deque[tuple[Address, bytes | bytearray]] = deque()
         self._driver = Driver(self.node, self.disk, self, self._look)
-        self.door.open(self.local, self.cost)
+        self.naming: Naming | None = None
+        if around.has_sentinel(self.name):
+            self.node.membership.redis = f"{self.label}:6379"
+            self.naming = self.node.open_sentinel(f"{self.label}:26379", self._is_connected)
+        self.door.open(self.local, self.cost, self.naming)
         self._busy_until: Tenths = 0
         self._debts = Debts()
         self._turn_at = 0
@@ -188,10 +194,18 @@ class SimNode:
         self.wake()
         return True
 
+    @property
+    def is_stopping(self) -> bool:
+        """Whether it was told to stop."""
+        return self._on_stopped is not None
+
     def _has_drained(self, now: Tenths) -> bool:
         """After each turn of a machine that was told to stop."""
         if not self._stop_by:
-            self._stop_by = now + tenths(config.STOP_S_MAX * 1000)
+            began = now if self.naming is None else tenths(self.naming.resign())
+            if self.naming is not None and not self.naming.may_stop:
+                return False
+            self._stop_by = began + tenths(config.STOP_S_MAX * 1000)
             self._driver.stop(MARK)
             self.door.ports.stop()
         return now >= self._stop_by or (self.door.ports.drained and self._driver.finish())
@@ -380,6 +394,11 @@ class SimNode:
             if not handed and isinstance(to, str):
                 lost.append(NodeId(to))
         return lost
+
+    def _is_connected(self, peer: NodeId) -> bool:
+        """A connection falls when its process ends, unless a cut hides that."""
+        machine, network = self._way_to(peer)[0], self._around.network
+        return network.is_up(machine) or network.is_cut(machine, self.label)
 
     def _way_to(self, to: Address) -> tuple[Address, bytes]:
         """The machine or client that frames for `to` reach, if any, and how they begin."""

@@ -113,6 +113,14 @@ class Network:
                 if not one_way:
                     self._cut[receiver, sender] = None
 
+    def is_up(self, address: Address) -> bool:
+        """Whether a process listens at this address."""
+        return address in self._ports and self._ports[address].up
+
+    def is_cut(self, sender: Address, receiver: Address) -> bool:
+        """Whether frames in this direction are stopped."""
+        return (sender, receiver) in self._cut
+
     def heal(self) -> None:
         """Let every link work again. Frames that it held arrive late."""
         self._cut.clear()

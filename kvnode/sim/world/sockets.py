@@ -156,7 +156,8 @@ class SimSockets:
     def close(self, client: PortClient, now: Millis) -> None:
         connection = client.desk.connection
         has_reason = _socket_of(client).ended or connection.listener is not None or self._stopped
-        assert has_reason, f"a node sends a client away after {connection.command!r}"
+        was_ended = connection.hung_up  # by `fronts/failover.py`
+        assert has_reason or was_ended, f"a node sends a client away after {connection.command!r}"
         self._close(_socket_of(client))
 
     def _close(self, socket: SimSocket) -> None:

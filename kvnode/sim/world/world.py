@@ -79,11 +79,13 @@ class World(Ground):
         upgrading: bool = False,
         racks: int = 0,
         placement: str = SPREAD,
+        has_sentinel: Callable[[NodeId], bool] = lambda _: False,
     ) -> None:
         """`founded` says that the disks are known to be new; otherwise the nodes have to find out.
 
         `tell` is called with a line for everything that happens. With `upgrading` each node speaks
-        one of the member protocols, drawn anew at each of its starts.
+        one of the member protocols, drawn anew at each of its starts. `has_sentinel` is asked at each
+        start whether the node has the Sentinel port.
         """
         super().__init__()
         self.seed = seed
@@ -107,6 +109,7 @@ class World(Ground):
             on_ring=self._on_ring,
             upgrading=upgrading,
             after_turn=self.after_turn,
+            has_sentinel=has_sentinel,
         )
         self.on_ring: Callable[[Ring], None] = lambda _: None
         """Called with each ring that some node is the first to hold."""

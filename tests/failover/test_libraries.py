@@ -1,0 +1,126 @@
+"""Each library goes on while the named node is stopped, killed, paused or cut off."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+import redis
+
+from kvctl.testing import cluster
+from tests.conftest import eventually
+from tests.failover.manual import block_of
+
+LIBRARIES = Path(sys.prefix) / "failover"
+FAULTS = ("stop", "kill", "pause", "partition")
+WITHIN_S = 60
+SUFFIXES = {"python": "py", "js": "js", "ruby": "rb"}
+
+
+class Library(NamedTuple):
+    heading: str
+    client: str
+    worker: str = ""
+    prefix: str = ""
+    """Of the keys that a client without a worker writes."""
+    pops: int = 0
+    """How many jobs its workers pop at once without keeping them anywhere."""
+
+
+CELERY_WORKER = "python -m celery -A with_celery worker --concurrency 1"
+CASES = {
+    "redis-py": Library("redis-py", "python with_redis.py"),
+    "asyncio": Library("redis-py with asyncio", "python with_asyncio.py"),
+    "django-redis": Library("django-redis", "python with_django.py", prefix=":1:"),
+    "ioredis": Library("ioredis", "node with_node.js ioredis"),
+    "node-redis": Library("node-redis", "node with_node.js redis"),
+    "bullmq": Library("ioredis", "node with_node.js add", "node with_node.js work"),
+    "celery": Library("Celery", "python with_celery.py", CELERY_WORKER, pops=1),
+    "sidekiq": Library(
+        "Sidekiq", "ruby with_sidekiq.rb", "ruby -S sidekiq -c 2 -r ./with_sidekiq.rb", pops=2
+    ),
+}
+
+
+@contextmanager
+def started(line, folder):
+    gems = LIBRARIES / "ruby/usr"
+    environment = os.environ | {
+        "PYTHONPATH": str(LIBRARIES / "python"),
+        "NODE_PATH": str(LIBRARIES / "node_modules"),
+        "GEM_PATH": f"{gems}/share/rubygems-integration/all:",
+        "RUBYLIB": f"{gems}/lib/ruby/vendor_ruby",
+        "RUBYPATH": f"{gems}/bin",
+    }
+    words = [sys.executable if word == "python" else word for word in line.split()]
+    with (
+        (folder / "output").open("ab") as log,
+        subprocess.Popen(
+            words, cwd=folder, env=environment, stdout=log, stderr=log, process_group=0
+        ) as process,
+    ):
+        try:
+            yield process
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+
+
+@pytest.mark.parametrize(("name", "nodes"), [*((name, 3) for name in CASES), ("redis-py", 5)])
+def test_an_application_goes_on_during_each_fault_of_the_named_node(name, nodes, tmp_path):
+    library = CASES[name]
+    folder = shutil.copytree(Path(__file__).parent / "programs", tmp_path / "programs")
+
+    def noted(kind):
+        (folder / kind).touch()
+        return {int(line) for line in (folder / kind).read_text().split()}
+
+    def output():
+        return (folder / "output").read_text(errors="replace")[-4_000:]
+
+    def goes_on():
+        """Ten further requests succeed, or ten further jobs are sent and run."""
+        last, began = max(noted("accepted"), default=0), time.monotonic()
+        kind = "done" if library.worker else "accepted"
+        assert eventually(lambda: sum(n > last for n in noted(kind)) >= 10, WITHIN_S), output()
+        return time.monotonic() - began
+
+    with (
+        cluster(nodes, settings={"preset": "redis"}, sentinel=True) as running,
+        ExitStack() as programs,
+    ):
+        language, text = block_of(library.heading, running.sentinels)
+        (folder / f"manual.{SUFFIXES[language]}").write_text(text)
+        client = programs.enter_context(started(library.client, folder))
+        if library.worker:
+            programs.enter_context(started(library.worker, folder))
+        goes_on()
+        for fault in FAULTS:
+            getattr(running, fault)(named := running.named_node())
+            print(f"{name}: ten more {goes_on():.1f} s after the {fault} of {named}")
+            running.heal()
+            goes_on()
+        (folder / "enough").touch()
+        assert client.wait(WITHIN_S) == 0, output()
+
+        accepted = noted("accepted")
+        with redis.from_url(running.redis_url) as direct:
+            if not library.worker:
+                assert all(direct.mget([f"{library.prefix}key:{n}" for n in accepted]))
+            elif library.pops:
+                assert eventually(lambda: max(accepted) in noted("done"), WITHIN_S), output()
+                lost = sorted(accepted - noted("done"))
+                print(f"{name}: {len(lost)} of {len(accepted)} jobs were lost: {lost}")
+                assert len(lost) <= library.pops * len(FAULTS)
+            else:
+                # BullMQ looks for jobs whose lock has expired every 30 s.
+                assert eventually(lambda: accepted <= noted("done"), 2 * WITHIN_S), output()
+        print(f"{name}: {len(accepted)} accepted")
