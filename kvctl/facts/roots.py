@@ -21,6 +21,7 @@ writes. Otherwise such an owner is only known to differ.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
@@ -42,6 +43,8 @@ class Mismatch(NamedTuple):
     since_ms: int
     first_seen_ms: dict[tuple[int, bytes | None], int]
     """The place of each owner and its root -> when it first reported that root."""
+    merged: bytes | None = None
+    """The latest root that owners came to share which had had different ones."""
 
 
 class Outliers(NamedTuple):
@@ -64,7 +67,8 @@ class RootComparison:
         self._shared: dict[int, bytes | None] = {}
         """Partition -> the last root that all its owners had."""
         self.outliers = Outliers()
-        """As of the last update."""
+        self.stale_copies: dict[int, int] = {}
+        """Differing partition -> about how many of its copies have to change. Both as of the last update."""
 
     def update(self, ring: Ring, reports: Sequence[NodeReport | None], now_ms: int) -> str:
         """Take one report for each member, and return a character for each partition."""
@@ -93,6 +97,7 @@ class RootComparison:
             state, at_ms = self._states.get(partition, (UNKNOWN, now_ms))
             states.append(state if now_ms - at_ms <= VALID_MS else UNKNOWN)
         self.outliers = self._find_outliers(ring, present, unequal)
+        self.stale_copies = {p: self._count_stale(p, hashes) for p, hashes in unequal.items()}
         return "".join(states)
 
     def _find_outliers(
@@ -115,13 +120,27 @@ class RootComparison:
                 differing |= alone
         return Outliers(tuple(sorted(lacking)), tuple(sorted(differing - lacking)))
 
+    def _count_stale(self, partition: int, hashes: Sequence[bytes | None]) -> int:
+        """Those that lack the result of an exchange; else those that are behind; else all, as after
+        writes on both sides of a split.
+        """
+        merged = self._mismatches[partition].merged
+        if merged in hashes:
+            return len(hashes) - hashes.count(merged)
+        return sum(root in (EMPTY_ROOT, self._shared.get(partition)) for root in hashes) or len(
+            hashes
+        )
+
     def _persists(
         self, partition: int, hashes: Sequence[bytes | None], now_ms: int, is_owed: bool
     ) -> bool:
         """Record unequal roots, and return whether writes under way cannot explain them."""
         last = self._mismatches.get(partition, Mismatch(now_ms, {}))
         first_seen = {root: last.first_seen_ms.get(root, now_ms) for root in enumerate(hashes)}
-        self._mismatches[partition] = Mismatch(last.since_ms, first_seen)
+        origins = {(new, old) for new, (_, old) in zip(hashes, last.first_seen_ms, strict=False)}
+        sources = Counter(new for new, _ in origins)
+        merged = next((root for root, count in sources.items() if count > 1), last.merged)
+        self._mismatches[partition] = Mismatch(last.since_ms, first_seen, merged)
         settled = {root for (_, root), at_ms in first_seen.items() if now_ms - at_ms >= SETTLE_MS}
         return len(settled) > 1 or (is_owed and now_ms - last.since_ms >= SETTLE_MS)
 

@@ -95,6 +95,26 @@ def test_an_owner_lacks_keys_only_if_its_root_shows_that(polls, recovering, lack
 
 
 @pytest.mark.parametrize(
+    ("polls", "stale"),
+    [
+        pytest.param("aaa bba bba", 1, id="one is behind"),
+        pytest.param("aaa baa baa", 2, id="two are behind"),
+        pytest.param("aaa baa baa bba", 1, id="one of them is repaired"),
+        pytest.param("aaa bbc bbc", 3, id="writes on both sides"),
+        pytest.param("aaa bbc bbc dbd dbd", 1, id="two of them have exchanged"),
+    ],
+)
+def test_a_partition_that_needs_two_exchanges_shows_the_first_one(polls, stale):
+    ring, comparison = view_of(CALM).ring, RootComparison()
+    for number, roots in enumerate(polls.split()):
+        reports = [None] * len(ring.members)
+        for owner, root in zip(ring.owners[0], roots, strict=True):
+            reports[owner] = report(ring.members[owner].id, roots=(RootHash(0, root.encode()),))
+        comparison.update(ring, reports, number * 1_000)
+    assert comparison.stale_copies == {0: stale}
+
+
+@pytest.mark.parametrize(
     ("polls", "blocked", "left_ms"),
     [
         pytest.param("xxxx xxx= xx==", 0, 2_000, id="steady"),

@@ -10,7 +10,8 @@ import pytest
 from tests.harness.truth.run import Run
 
 FIRST, LAST = map(int, os.environ.get("TRUTH_SEEDS", "1..1").split(".."))
-SHORT_RUNS = [(1, 4)]
+SHORT_RUNS = [(3, 2), (4, 5), (5, 4)]
+"""Seeds and their steps. `make test-console-truth` runs many long ones."""
 RUNS = (
     [(seed, 20) for seed in range(FIRST, LAST + 1)] if "TRUTH_SEEDS" in os.environ else SHORT_RUNS
 )

@@ -146,3 +146,8 @@ def test_the_panels_follow_a_kill_lost_writes_a_network_partition_and_a_join(kvc
         both.running.add("n5")
         both.agree()
     assert both.view.row("n5").partitions
+
+    run("fault", "partition", "n5", "n1,n2,n3,n4", "--for", "10m", "--yes")
+    assert eventually(lambda: both.shown() and both.view.quorums.split), (
+        "the new node is asked, too"
+    )

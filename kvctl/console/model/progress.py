@@ -10,7 +10,7 @@ refill. `RepairProgress` follows exchanges that wait while none differs, as afte
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -30,13 +30,13 @@ RATE_POINTS = 6
 """The number of samples over which the speed is measured."""
 GAP_MS = 3_000
 """Differences that are found so soon after the last ones were repaired belong to the same repair."""
-SPEED_MS, SPEED_PARTITIONS = 5_000, 8
+SPEED_MS, SPEED_COPIES = 5_000, 8
 """The speed is that of the shortest recent stretch that is so long, and has repaired so many."""
 READINGS_MAX = 600
 
 
 class Reading(NamedTuple):
-    """The partitions that were repaired by a time, and those that were left."""
+    """The stale copies of partitions that were repaired by a time, and those that were left."""
 
     at_ms: int
     done: int
@@ -44,16 +44,19 @@ class Reading(NamedTuple):
     queues: int
     """How many nodes are the first owner of one that is left. A first owner begins its exchanges."""
     own_queue: int
-    """The most that a lacking node is the first owner of. No other node begins those exchanges."""
+    """If one node stands out, those of which it is the first owner. No other begins their exchanges."""
 
 
 class Convergence(Struct, frozen=True, kw_only=True):
     """The repair of the partitions that have differed since all were equal."""
 
     since_ms: int
-    pending: frozenset[int] = frozenset()
-    """The partitions that differ, or did when their owners last answered."""
+    pending: Mapping[int, int] = {}
+    """The partitions that differ, or did when their owners last answered -> their stale copies."""
     done: int = 0
+    """The stale copies that were repaired."""
+    partitions: int = 0
+    """The partitions that have become equal."""
     keys: int = 0
     """The keys that exchanges have repaired."""
     readings: tuple[Reading, ...] = ()
@@ -77,7 +80,7 @@ class Convergence(Struct, frozen=True, kw_only=True):
         starts = [
             place
             for place, then in enumerate(self.readings)
-            if now.at_ms - then.at_ms >= SPEED_MS and now.done - then.done >= SPEED_PARTITIONS
+            if now.at_ms - then.at_ms >= SPEED_MS and now.done - then.done >= SPEED_COPIES
         ]
         recent = self.readings[max(starts, default=0) :]
         if now.left >= max(each.left for each in recent):
@@ -95,10 +98,15 @@ def convergence_after(
     last: Convergence | None, ring: Ring, sample: Sample, keys: int, *, is_blocked: bool
 ) -> Convergence | None:
     """Advance a repair by a sample, and the keys repaired since the one before. `is_blocked`: it is
-    paused, or its owners cannot reach each other.
+    paused, or the network is split. A silent owner blocks it, too.
     """
     states, now_ms = sample.partition_states[: ring.q].ljust(ring.q, UNKNOWN), sample.at_ms
-    pending = {partition for partition, state in enumerate(states) if state == DIFFERING}
+    before = last.pending if last is not None else {}
+    pending = {
+        partition: max(1, sample.stale_copies.get(partition, before.get(partition, 1)))
+        for partition, state in enumerate(states)
+        if state == DIFFERING or (state == UNKNOWN and partition in before)
+    }
     if last is not None and last.ended_ms is not None:
         if not (pending or keys):
             return last if now_ms - last.ended_ms < RESULT_MS else None
@@ -108,16 +116,21 @@ def convergence_after(
         if not (pending or keys):
             return None
         last = Convergence(since_ms=now_ms)
-    pending |= {p for p in last.pending if states[p : p + 1] == UNKNOWN}
-    done = last.done + len(last.pending - pending)
+    done = last.done + sum(max(0, stale - pending.get(p, 0)) for p, stale in before.items())
+    if None in sample.reports and any(states[partition] == UNKNOWN for partition in pending):
+        is_blocked = True
     is_moving = not is_blocked and bool(last.readings) and done > last.readings[0].done
     readings = last.readings[-READINGS_MAX:] if is_moving else ()
-    queues = Counter(ring.owner_ids(partition)[0] for partition in pending)
-    own_queue = max((queues[node] for nodes in sample.outliers for node in nodes), default=0)
-    reading = Reading(now_ms, done, len(pending), len(queues), own_queue)
+    queues: Counter[str] = Counter()
+    for partition, stale in pending.items():
+        queues[ring.owner_ids(partition)[0]] += stale
+    outliers = (*sample.outliers.lacking, *sample.outliers.differing)
+    own_queue = queues[outliers[0]] if len(outliers) == 1 else 0
+    reading = Reading(now_ms, done, queues.total(), len(queues), own_queue)
     return replace(
         last,
-        pending=frozenset(pending),
+        pending=pending,
+        partitions=last.partitions + len(before.keys() - pending),
         done=done,
         keys=last.keys + keys,
         readings=(*readings, reading),

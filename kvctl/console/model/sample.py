@@ -66,6 +66,8 @@ class Sample(Struct, frozen=True, kw_only=True):
     """A state of `kvctl.facts.roots` for each partition; empty if no roots were compared."""
     outliers: Outliers = Outliers()
     """Who stands out in the differing partitions."""
+    stale_copies: dict[int, int] = {}
+    """Differing partition -> about how many of its copies have to change."""
 
 
 def nonsense(answer: ClusterReport) -> str:

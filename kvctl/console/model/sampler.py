@@ -174,6 +174,7 @@ class Poller:
             reports=tuple(report and _without_roots(report) for report in in_order),
             partition_states=self._compare_roots(answer.ring, in_order, reported_ms),
             outliers=self._roots.outliers,
+            stale_copies=self._roots.stale_copies,
             direct=tuple(node for node in self._silent if node in reports),
             events=events,
             traces=traces,

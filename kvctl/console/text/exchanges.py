@@ -40,7 +40,7 @@ def progress_line(view: ClusterView, width: int) -> Line:
     paused, whole = view.is_repair_paused, view.convergence
     differing = view.partition_states.count(DIFFERING)
     if differing and whole is not None:
-        share = whole.done / (whole.done + len(whole.pending))
+        share = whole.done / (whole.done + sum(whole.pending.values()))
         text = f"{share:.0%}  {counted(differing, 'partition')} to go, {repair_end(view)}"
     elif progress is None:
         share, text = 1.0, "paused" if paused else "no known difference"

@@ -203,7 +203,7 @@ def _summary(view: ClusterView, width: int) -> Line:
 def _large_repair(view: ClusterView) -> Convergence | None:
     """The repair that has just ended, if exchanges have brought keys to several partitions."""
     whole = view.convergence
-    return whole if whole and whole.ended_ms and whole.keys and whole.done > 1 else None
+    return whole if whole and whole.ended_ms and whole.keys and whole.partitions > 1 else None
 
 
 def repair_line(view: ClusterView, width: int) -> Line:

@@ -65,7 +65,7 @@ CLAIMS: dict[str, Callable[[Truth, str], bool]] = {
     "repair age": lambda truth, line: (
         not truth.paused and ("every" not in line or _covers(truth, line))
     ),
-    "needs repair": lambda truth, line: not any(map(truth.is_behind, truth.copies)),
+    "needs repair": lambda truth, line: not any(map(truth.repairers, truth.copies)),
     "recovering": lambda truth, line: _covers(truth, line),
     "votes": lambda truth, line: _covers(truth, line),
     "disk": lambda truth, line: not truth.full and _covers(truth, line),

@@ -70,7 +70,7 @@ class Operator:
             self.remove_node: 2 * (is_free and size > 1),
             self.found_anew: 1.5 if is_whole else 0.3,
         }
-        record.just_dropped = Counter()
+        record.just_dropped, record.just_repaired = Counter(), 0
         (step,) = self.rng.choices(list(weights), list(weights.values()))
         return f"{step.__name__} {step(truth)}"
 
@@ -155,6 +155,7 @@ class Operator:
         node = self._any(truth.running)
         self._run("fault", "wipe", node, "--yes")
         self.record.faults.append(None)
+        self.record.is_disturbed = True
         return node
 
     def split(self, truth: Truth) -> str:

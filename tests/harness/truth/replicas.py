@@ -49,6 +49,12 @@ class Record:
     just_dropped: Counter[str] = field(default_factory=Counter)
     last_hints: dict[str, Counter[str]] = field(default_factory=dict)
     """Holder -> its hints by owner, when it last answered at rest."""
+    last_copies: dict[str, dict[bytes, int]] = field(default_factory=dict)
+    """Node -> what it held then."""
+    is_disturbed: bool = False
+    """Whether a disk was lost, or a repair cut short, since all nodes were last equal."""
+    just_repaired: int = 0
+    """The copies that arrived in the last step, if only exchanges can have brought them."""
 
 
 @dataclass
@@ -118,6 +124,19 @@ class Truth:
         """The keys of which a node has a value."""
         return sum(copies.get(node) == VALUE for copies in self.copies.values())
 
+    def copies_on(self, node: str) -> dict[bytes, int]:
+        """What a node holds of the keys that it owns."""
+        return {key: copies[node] for key, copies in self.copies.items() if node in copies}
+
+    @property
+    def arrived(self) -> int:
+        """The copies that running nodes have got since they last answered at rest."""
+        return sum(
+            state > self.record.last_copies.get(node, {}).get(key, ABSENT)
+            for node in self.running
+            for key, state in self.copies_on(node).items()
+        )
+
     @cached_property
     def hints(self) -> Counter[tuple[str, str]]:
         """Holder and owner -> hints."""
@@ -143,14 +162,18 @@ class Truth:
                 found.setdefault(partition, set()).update(behind)
         return found
 
-    def is_behind(self, key: bytes) -> bool:
-        """Whether an owner lacks what another one has that it reaches."""
+    def repairers(self, key: bytes) -> set[str]:
+        """The nodes that would repair a key: of two owners that differ and reach each other, the one
+        in the earlier place begins their exchange.
+        """
         copies = self.copies[key]
-        return any(
-            copies[node] < copies[other] and self.reaches(node, other) and node not in self.full
+        places = self.ring.owner_ids(partition_of(key, self.ring.q))
+        return {
+            min(node, other, key=places.index)
             for node in copies
             for other in copies
-        )
+            if copies[node] < copies[other] and self.reaches(node, other) and node not in self.full
+        }
 
     @cached_property
     def healing(self) -> list[bytes]:
@@ -158,7 +181,7 @@ class Truth:
         return [
             key
             for key in self.copies
-            if (self.is_behind(key) and not self.paused)
+            if self.repairers(key) - self.paused
             or any(self.reaches(*pair) and pair[1] not in self.full for pair in self.hinted[key])
         ]
 

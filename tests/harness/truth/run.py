@@ -25,6 +25,13 @@ LOOK_AGAIN_S = 3.0
 """While the console disagrees, the truth is read again so often: it may have changed."""
 
 
+def _only_exchanges_bring_copies(truth: Truth) -> bool:
+    """Whether no hint, refill or write that waits in a socket can bring any, and repair has not begun."""
+    record = truth.record
+    has_hints = any(record.last_hints.values())
+    return not (has_hints or record.is_disturbed or truth.held or truth.lacking or truth.paused)
+
+
 class Run:
     """An operator and a console on one cluster."""
 
@@ -46,7 +53,11 @@ class Run:
                     done = await asyncio.to_thread(self._operator.step, truth)
                     print(f"seed {self._seed}, step {number}: {done}", end="", flush=True)
                     self.counts[done.split()[0]] += 1
-                    truth = await self._compare(await self._rest())
+                    before, truth = truth, await self._rest()
+                    if done.startswith("heal") and _only_exchanges_bring_copies(before):
+                        truth.record.just_repaired = truth.arrived
+                        self.counts["repaired copies"] += truth.arrived
+                    truth = await self._compare(truth)
                     print(f" ({time.monotonic() - began_s:.0f} s)")
         finally:
             self._operator.close()
@@ -67,7 +78,7 @@ class Run:
         if not truth.healing:
             return truth
         is_free = not (truth.silent or truth.paused or truth.full or truth.record.cut_off)
-        samples, behind = [], [key for key in truth.copies if truth.is_behind(key)]
+        samples, behind = [], [key for key in truth.copies if truth.repairers(key)]
         ended_s = time.monotonic()
         while truth.healing:
             assert time.monotonic() < deadline, f"the cluster does not heal {truth.healing}"
@@ -77,7 +88,7 @@ class Run:
             truth = await self._look(truth.healing)
             if behind:
                 ended_s = time.monotonic()
-            behind = [key for key in truth.copies if truth.is_behind(key)]
+            behind = [key for key in truth.copies if truth.repairers(key)]
         if is_free:
             self.counts["times left"] += len(judged(samples, ended_s))
             wrong = list(wrong_times(samples, ended_s))
@@ -98,6 +109,9 @@ class Run:
                     truth, look_at = await self._look(), time.monotonic() + LOOK_AGAIN_S
         record = truth.record
         record.last_hints |= {node: truth.kept_on(node) for node in truth.running}
+        record.last_copies |= {node: truth.copies_on(node) for node in truth.running}
+        record.is_disturbed &= bool(truth.silent or truth.paused)
+        record.is_disturbed |= bool(truth.lacking) and not record.cut_off
         return truth
 
     async def _falsehoods(self, subject: str, truth: Truth) -> list[str]:

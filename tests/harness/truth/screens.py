@@ -221,6 +221,12 @@ def _merkle(text: str, truth: Truth) -> Iterator[str]:
             yield f"{names} is said to lack keys; those that do are {sorted(lacking)}"
     if lacking and not re.search("lacks? keys|differs? ·", body):
         yield f"the panel does not name {sorted(lacking)}"
+    if repaired := truth.record.just_repaired:
+        whole = _number(r"repaired # keys?(?: in \d|,)", body, None)
+        if whole is not None:
+            yield from _differs("keys repaired", whole, repaired)
+        elif _number("# keys? repaired in the last minute", body, repaired) < repaired:
+            yield f"the panel counts fewer than the {repaired} keys that were repaired"
     if "left" in body:
         yield "the panel has a time left, although nothing is being repaired"
 
