@@ -21,7 +21,7 @@ from tests.harness.truth.timeleft import Shown, judged, wrong_times
 SIZES = ((120, 36), (80, 24), (160, 48))
 REST_S, PATIENCE_S = 120.0, 20.0
 PAUSE_S = 0.5
-LOOK_AGAIN_S = 3.0
+LOOK_AGAIN_S = 5.0
 """While the console disagrees, the truth is read again so often: it may have changed."""
 
 
