@@ -144,7 +144,9 @@ def _cut_primary_off() -> None:
 
 @contextmanager
 def redis_target(flags: str, fault: str) -> Iterator[Target]:
-    """A new primary and two replicas, each with a Sentinel. The client asks that of the primary last."""
+    """A new primary and two replicas, each with a Sentinel. The client does not know that of the primary:
+    in a partition, that one would send it back to the old primary for as long as the partition lasts.
+    """
     with tempfile.TemporaryDirectory() as home, ExitStack() as stack:
 
         def start(host: str, port: int, line: str) -> subprocess.Popen[bytes]:
@@ -171,7 +173,7 @@ def redis_target(flags: str, fault: str) -> Iterator[Target]:
         for host in HOSTS:
             start(host, SENTINEL_PORT, "sentinel.conf --sentinel")
         until(lambda: all(map(_knows_all, HOSTS)), "the Sentinels know each other", WITHIN_S)
-        sentinels = [(host, SENTINEL_PORT) for host in reversed(HOSTS)]
+        sentinels = [(host, SENTINEL_PORT) for host in HOSTS[1:]]
         yield Target(sentinels, primary.kill if fault == "kill" else _cut_primary_off, _promoted)
 
 
@@ -211,7 +213,8 @@ def main(rounds: str = "5") -> None:
         "and two replicas with `appendfsync always`, and three Sentinels with a quorum of 2, "
         "`down-after-milliseconds 1000` and `failover-timeout 3000`. Its second configuration adds "
         "`min-replicas-to-write 1` and `min-replicas-max-lag 1`. The client does not send `WAIT`. With "
-        "kvnode it first asks the Sentinel of the failing node, and with Redis it asks that one last.\n\n"
+        "kvnode it first asks the Sentinel of the failing node, and with Redis it never asks that one, "
+        "which would keep it at a primary that is cut off.\n\n"
         "A partition cuts the node and its Sentinel off from the other two, by kvnode's fault injection "
         f"or by dropping packets, and the client still reaches all. It lasts for at least {PARTITION_S} s, "
         "and until the client can write. Lost writes are those that the healed cluster, or the promoted "

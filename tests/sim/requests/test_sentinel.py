@@ -165,10 +165,13 @@ def test_a_node_that_chose_itself_while_its_links_broke_does_not_take_the_client
 def test_a_paused_node_does_not_take_the_clients_from_nodes_that_have_restarted():
     world = moved_to_n2()
     world.pause("n2")
+    world.network.holds_cut = 0
+    cut_off(world, "n2")  # so that no heartbeat waits for it
     world.crash("n1", "n3")
     world.restart("n1", "n3")
     world.run(LONG_MS)
     assert named(world) == {"n1"}
+    world.heal()
     world.resume("n2")
     assert ever_named(world, LONG_MS) == {"n1"} == named(world)
 
@@ -305,12 +308,13 @@ def test_it_closes_refused_connections_after_the_reply_and_those_that_wait(port_
     world = World(1, has_sentinel=lambda _: port_is_on)
     wires = [world.node("n1").door.connect() for _ in range(7)]
     writer, reader, pipeline, worker, listener, idle, eventual = wires
-    send(worker, "BLPOP jobs 0")
+    popped = send(worker, "BLPOP jobs 0")
     subscriber(world, listener, "SUBSCRIBE news")
     send(eventual, "KV.MODE eventual W 3")
     world.run(500)
     cut_off(world, "n1")
     world.run(2_200)
+    assert (popped == [NO_REPLY]) == port_is_on
 
     refused = [
         send(writer, "SET k v"),
