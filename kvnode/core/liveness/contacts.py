@@ -133,6 +133,15 @@ class Contacts:
             return True
         return silence >= config.SILENT_MS and not self._connected(node)
 
+    @property
+    def has_prompt_majority(self) -> bool:
+        """Whether it would have a majority without the contacts that have missed two heartbeats."""
+        if not self.is_direct:
+            return self.has_majority
+        late = self._local.now - config.SILENT_MS
+        prompt = sum(self._peers[node].silent_since > late for node in self.mutual)
+        return prompt + 1 >= majority(len(self._local.routes.members))
+
     def is_in_doubt(self, node: NodeId) -> bool:
         """Whether a member has been silent for so long that all will soon hear it, or give it up."""
         peer = self._peers.get(node)

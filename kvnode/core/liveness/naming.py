@@ -207,7 +207,7 @@ class Naming:
             key=lambda node: (-self._fitness_of(node), node != self._last_chosen, node),
         )
         present = Fitness.UNFIT if choice is None else self._fitness_of(choice.node)
-        if self._fitness_of(best) > present:
+        if self._fitness_of(best) > present and self._contacts.has_prompt_majority:
             self._take(NameChoice(1 if choice is None else choice.term + 1, best), now)
 
     def _has_heard_enough(self, now: Millis) -> bool:

@@ -151,6 +151,15 @@ def test_a_node_that_is_cut_off_in_one_direction_names_nobody(sides, without):
     assert ever_named(world, LONG_MS) == {"n2"} == named(world)
 
 
+@pytest.mark.parametrize("seed", [1, 2, *later(3, 4, 5, 6)])
+def test_a_minority_that_has_not_noticed_yet_names_no_other_node(seed):
+    world = started(5, seed=seed)
+    world.partition(["n1"], ["n3", "n4", "n5"])
+    world.run(seed * 100)
+    world.partition(["n2"], ["n3", "n4", "n5"])
+    assert "n2" not in ever_named(world, LONG_MS)
+
+
 def test_a_node_that_chose_itself_while_its_links_broke_does_not_take_the_clients():
     world = started(without=["n3"])
     world.network.holds_cut = 1
