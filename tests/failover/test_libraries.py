@@ -22,6 +22,8 @@ from tests.failover.manual import block_of
 LIBRARIES = Path(sys.prefix) / "failover"
 FAULTS = ("stop", "kill", "pause", "partition")
 WITHIN_S = 60
+PREFETCHED = 6
+"""A job that is being popped is at most so far ahead of the last one that has run."""
 SUFFIXES = {"python": "py", "js": "js", "ruby": "rb"}
 
 
@@ -103,8 +105,11 @@ def test_an_application_goes_on_during_each_fault_of_the_named_node(name, nodes,
         if library.worker:
             programs.enter_context(started(library.worker, folder))
         goes_on()
+        popped = set()
         for fault in FAULTS:
             getattr(running, fault)(named := running.named_node())
+            last_done = max(noted("done"), default=0)
+            popped.update(range(last_done - library.pops, last_done + PREFETCHED + 1))
             print(f"{name}: ten more {goes_on():.1f} s after the {fault} of {named}")
             running.heal()
             goes_on()
@@ -119,7 +124,7 @@ def test_an_application_goes_on_during_each_fault_of_the_named_node(name, nodes,
                 assert eventually(lambda: max(accepted) in noted("done"), WITHIN_S), output()
                 lost = sorted(accepted - noted("done"))
                 print(f"{name}: {len(lost)} of {len(accepted)} jobs were lost: {lost}")
-                assert len(lost) <= library.pops * len(FAULTS)
+                assert popped.issuperset(lost) and len(lost) <= library.pops * len(FAULTS)
             else:
                 # BullMQ looks for jobs whose lock has expired every 30 s.
                 assert eventually(lambda: accepted <= noted("done"), 2 * WITHIN_S), output()
