@@ -32,10 +32,10 @@ GAP_MS = 3_000
 """Differences that are found so soon after the last ones were repaired belong to the same repair."""
 SPEED_MS, SPEED_COPIES = 5_000, 8
 """The speed is that of the shortest recent stretch that is so long, and has repaired so many."""
-READINGS_MAX = 600
+BACKLOGS_MAX = 600
 
 
-class Reading(NamedTuple):
+class Backlog(NamedTuple):
     """The stale copies of partitions that were repaired by a time, and those that were left."""
 
     at_ms: int
@@ -59,7 +59,7 @@ class Convergence(Struct, frozen=True, kw_only=True):
     """The partitions that have become equal."""
     keys: int = 0
     """The keys that exchanges have repaired."""
-    readings: tuple[Reading, ...] = ()
+    backlogs: tuple[Backlog, ...] = ()
     """From the last sample before it began to move, or to move again."""
     is_throttled: bool = False
     """Whether `repair_bytes_per_s` holds a node back."""
@@ -74,15 +74,15 @@ class Convergence(Struct, frozen=True, kw_only=True):
         speed stays the same. Under a throttle each has a speed of its own, and the repair also waits
         for the exchanges that only the lacking node begins.
         """
-        if len(self.readings) < 2:
+        if len(self.backlogs) < 2:
             return None
-        now = self.readings[-1]
+        now = self.backlogs[-1]
         starts = [
             place
-            for place, then in enumerate(self.readings)
+            for place, then in enumerate(self.backlogs)
             if now.at_ms - then.at_ms >= SPEED_MS and now.done - then.done >= SPEED_COPIES
         ]
-        recent = self.readings[max(starts, default=0) :]
+        recent = self.backlogs[max(starts, default=0) :]
         if now.left >= max(each.left for each in recent):
             return None
         done = now.done - recent[0].done
@@ -90,7 +90,7 @@ class Convergence(Struct, frozen=True, kw_only=True):
         if self.is_throttled:
             queue_ms = sum(a.queues * (b.at_ms - a.at_ms) for a, b in pairwise(recent))
             left_ms = max(left_ms, now.own_queue * queue_ms // done)
-        moved_ms = next(each.at_ms for each in self.readings if each.done == now.done)
+        moved_ms = next(each.at_ms for each in self.backlogs if each.done == now.done)
         return max(left_ms, now.at_ms - moved_ms)
 
 
@@ -119,21 +119,21 @@ def convergence_after(
     done = last.done + sum(max(0, stale - pending.get(p, 0)) for p, stale in before.items())
     if None in sample.reports and any(states[partition] == UNKNOWN for partition in pending):
         is_blocked = True
-    is_moving = not is_blocked and bool(last.readings) and done > last.readings[0].done
-    readings = last.readings[-READINGS_MAX:] if is_moving else ()
+    is_moving = not is_blocked and bool(last.backlogs) and done > last.backlogs[0].done
+    backlogs = last.backlogs[-BACKLOGS_MAX:] if is_moving else ()
     queues: Counter[str] = Counter()
     for partition, stale in pending.items():
         queues[ring.owner_ids(partition)[0]] += stale
     outliers = (*sample.outliers.lacking, *sample.outliers.differing)
     own_queue = queues[outliers[0]] if len(outliers) == 1 else 0
-    reading = Reading(now_ms, done, queues.total(), len(queues), own_queue)
+    backlog = Backlog(now_ms, done, queues.total(), len(queues), own_queue)
     return replace(
         last,
         pending=pending,
         partitions=last.partitions + len(before.keys() - pending),
         done=done,
         keys=last.keys + keys,
-        readings=(*readings, reading),
+        backlogs=(*backlogs, backlog),
         is_throttled=any(report and held_ms(report, REPAIR_THROTTLE) for report in sample.reports),
         ended_ms=None if pending else now_ms,
     )

@@ -5,6 +5,7 @@ Each function yields what is false. It reads the painted cells, and never the vi
 
 from __future__ import annotations
 
+import math
 import re
 from collections import Counter
 from collections.abc import Iterator
@@ -15,6 +16,8 @@ from tests.harness.kvctl.pilot import frames_until, rest, screen_text, typed
 from tests.harness.truth.replicas import Truth
 
 KEYS = {"overview": "1", "ring": "2", "nodes": "3", "hints": "4", "repair": "5"}
+SENT_TWICE = 0.05
+"""Nodes count the keys that exchanges send. This share of them may be sent by two exchanges."""
 NUMBER = r"([\d,]*\d)"
 NODE = r"\bn\d+\b"
 MARKS = {"■": "equal", "◆": "equal", "×": "differing", "·": "unknown", "□": "with one copy"}
@@ -224,7 +227,8 @@ def _merkle(text: str, truth: Truth) -> Iterator[str]:
     if repaired := truth.record.just_repaired:
         whole = _number(r"repaired # keys?(?: in \d|,)", body, None)
         if whole is not None:
-            yield from _differs("keys repaired", whole, repaired)
+            if not repaired <= whole <= repaired + math.ceil(repaired * SENT_TWICE):
+                yield f"{whole} keys are said to be repaired, and {repaired} have arrived"
         elif _number("# keys? repaired in the last minute", body, repaired) < repaired:
             yield f"the panel counts fewer than the {repaired} keys that were repaired"
     if "left" in body:
