@@ -357,6 +357,12 @@ class CommitModel:
 
     # ---- the search ------------------------------------------------------------------------
 
+    def has_begun(self, state: State) -> bool:
+        return bool(state.transactions[0].staged)
+
+    def endings(self, state: State) -> list[tuple[int, Known | None]]:
+        return endings(state.facts, self.flaw)
+
     def steps(self, state: State) -> Iterator[State]:
         """All but whole rounds."""
         scenario = self.scenario
@@ -368,22 +374,22 @@ class CommitModel:
                     yield state.after(key, outcome)
         if state.delayed < scenario.delayed:
             counted = state._replace(delayed=state.delayed + 1)
-            for key, ending in endings(state.facts, self.flaw):
+            for key, ending in self.endings(state):
                 for outcome in self.rounds.begun(state.registers[key], ending):
                     yield counted.after(key, outcome)
         if scenario.restarts:
             for node, restarts in product(self.owners, (False, True)):
                 if (after := self.end_unsynced(state, node, restarts=restarts)) is not state:
                     yield after
-        if scenario.move and state.transactions[0].staged:
+        if scenario.move and self.has_begun(state):
             yield from self.moves(state)
-        if scenario.lost_disks and state.transactions[0].staged:
+        if scenario.lost_disks and self.has_begun(state):
             yield from self.losses(state)
         if scenario.reaping:
             yield from self.reapings(state)
 
     def whole_rounds(self, state: State) -> Iterator[State]:
-        for key, ending in endings(state.facts, self.flaw):
+        for key, ending in self.endings(state):
             for outcome in self.rounds.whole(state.registers[key], ending):
                 yield state.after(key, outcome)
 
@@ -401,8 +407,11 @@ class CommitModel:
 
 
 def check(scenario: Scenario, flaw: Flaw = Flaw.NONE) -> Result:
+    return search(CommitModel(scenario, flaw))
+
+
+def search(model: CommitModel) -> Result:
     """Visit every state, in the order of the whole rounds that it needs, until one has a violation."""
-    model = CommitModel(scenario, flaw)
     parents: dict[State, State | None] = {model.start: None}
 
     def unseen(parent: State, following: Iterator[State]) -> Iterator[State]:
@@ -429,7 +438,7 @@ def check(scenario: Scenario, flaw: Flaw = Flaw.NONE) -> Result:
             if violation := model.violation_in(state):
                 return result(violation, state)
             layer.extend(unseen(state, model.steps(state)))
-        if rounds == scenario.rounds:
+        if rounds == model.scenario.rounds:
             break
         rounds += 1
         layer = [new for state in layer for new in unseen(state, model.whole_rounds(state))]

@@ -1,4 +1,4 @@
-"""One key of the model in `commit_model.py`: its copies, and the rounds of CASPaxos on them.
+"""One key of the models of the commit: its copies, and the rounds of CASPaxos on them.
 
 Transaction n has the ballot n * SPAN, whose last three bits name the witnesses. A round may take a ballot in
 any gap between those that exist. Only their order matters, so they are renumbered after each step.
@@ -41,6 +41,16 @@ class Flaw(IntEnum):
     REFILLS_EARLY = auto()
     BUILDS_ON_UNSYNCED_COMMIT = auto()
     REAPS_UNSYNCED_RELEASE = auto()
+    RECORD_1_ONE_PROMISE = auto()
+    RECORD_1_IGNORES_INTENT = auto()
+    RECORD_2_ONE_VOTE = auto()
+    RECORD_3_ONE_VOTE = auto()
+    RECORD_5_DECIDES_BY_PROMISES = auto()
+    RECORD_6_ONE_RELEASE = auto()
+    RECORD_6_UNSYNCED_RELEASE = auto()
+    RECORD_6_LATER_VALUE_COUNTS = auto()
+    RECORD_7_REPLACED_EARLY = auto()
+    RECORD_8_GIVES_UP_LATE = auto()
 
 
 class Fact(IntEnum):
@@ -103,6 +113,8 @@ class Register(NamedTuple):
     bases: tuple[int, ...] = (0, 0)
     """The ballot of each transaction's base."""
     reapable: int = 0
+    fenced: frozenset[int] = frozenset()
+    """The owners that take no more steps of a commit by a record."""
 
     def with_row(self, node: int, row: Row) -> Register:
         return self._replace(rows=(*self.rows[:node], row, *self.rows[node + 1 :]))
@@ -241,7 +253,10 @@ class Rounds:
                 if self._reaping and not found.ballot:  # an absent key needs no Accept
                     for node in quorum:
                         promised = promised.promise(node, ballot)
-                    yield ranked(promised), facts
+                    yield ranked(promised), self._learned_by_promises(facts)
+
+    def _learned_by_promises(self, facts: frozenset[Known]) -> frozenset[Known]:
+        return facts
 
     def _begun(self, register: Register, ending: Known | None) -> Iterator[Outcome]:
         """The first promise of a delayed round. An earlier one's messages are lost from then on."""
