@@ -150,7 +150,7 @@ class Node:
         """All mechanisms, in the order of their ticks."""
         local, registering = self._local, self._registering
         every.add(local.peers, self.admission.overload, self._batch_reads, self._reader, quick=True)
-        every.add(registering.staging, quick=True)
+        every.add(registering.staging, registering.recorded, quick=True)
         every.add(self._writer, self._forwarder, local.members, self._proposer, quick=True)
         every.add(local, local.activity, self._reception.transactions, self.snapshots)
         every.add(self._notifications, self.membership, self._tenures, self._recovery)

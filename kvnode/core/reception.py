@@ -72,7 +72,7 @@ class Reception:
             settled=partial(registering.proposer.wake, settled=True),
             read_list=self.batch_reads.takes_list,
             publisher=publisher,
-            stage=registering.staging.begin,
+            stage=registering.recorded,
         )
         self._contended, self._awaited = local.contention.keys, self.transactions.queue.awaited
         ledgers = self._writer.ledger, self._reader.ledger

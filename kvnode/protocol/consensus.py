@@ -9,6 +9,8 @@ Never: are accepted from a client.
     ProposeRegisters ─► Votes          both at once, if nothing later was accepted than the sender has
     StageRegisters ─► Votes            the same for the intents of one transaction: all of them, or none
     AdvanceRegisters ─► Votes          those intents are confirmed; or released, which is not answered
+    PrepareTransaction ─► Votes        a Prepare for the keys of a commit by a record
+    ReleaseRegisters ─► Votes          its intents are released, durably. SyncReleases asks for that at once
     WantRegister                       a round waits its turn; it is not answered
     ReadRegister ─► RegisterRead       what was promised and accepted: a majority that agrees needs no ballot
     ReapRegister ─► RegisterReapAnswer a deleted register goes once all owners hold just its tombstone
@@ -129,6 +131,38 @@ class AdvanceRegisters(Wire, frozen=True, tag=146):
 
     def validate(self, sender: NodeId, checks: Checks) -> str:
         return _unfit_columns(self.keys, self.epochs, self.keys)
+
+
+RECORD_PROTOCOL = 8
+
+
+class PrepareTransaction(PrepareRegisters, frozen=True, tag=147):
+    """The Prepare of a commit by a record. Since protocol 8.
+
+    It has no ranks, so nobody waits for its Accept, which may never come.
+    """
+
+    rules = Rules(Role.NODE, EpochRule.EACH_KEY)
+
+    room: Count
+    """The most bytes of values in the answer. With more it is refused."""
+
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        if self.ranks:
+            return "the Prepare of a transaction has ranks"
+        return _unfit_columns(self.keys, self.epochs, self.accepted) or checks.dated(self.ballot)
+
+
+class ReleaseRegisters(AdvanceRegisters, frozen=True, tag=148):
+    """A release that is answered with the receiver's next commit. Since protocol 8."""
+
+    rules = Rules(Role.NODE, EpochRule.EACH_KEY)
+
+
+class SyncReleases(Wire, frozen=True, tag=149):
+    """Asks to make that commit now. Since protocol 8."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
 
 def checksum_of(parts: list[bytes]) -> int:

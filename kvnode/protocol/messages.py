@@ -23,12 +23,15 @@ from kvnode.protocol.consensus import (
     AcceptRegisters,
     AdvanceRegisters,
     PrepareRegisters,
+    PrepareTransaction,
     ProposeRegisters,
     ReadRegister,
     ReapRegister,
     RegisterRead,
     RegisterReapAnswer,
+    ReleaseRegisters,
     StageRegisters,
+    SyncReleases,
     Votes,
     WantRegister,
 )
@@ -167,6 +170,9 @@ Message: TypeAlias = (
     | ProposeRegisters
     | StageRegisters
     | AdvanceRegisters
+    | SyncReleases
+    | ReleaseRegisters
+    | PrepareTransaction
     | AcceptRegisters
     | Votes
     | WantRegister
@@ -319,6 +325,7 @@ __all__ = [
     "Plan",
     "Planned",
     "PrepareRegisters",
+    "PrepareTransaction",
     "ProposeRegisters",
     "Put",
     "ReadBatch",
@@ -332,6 +339,7 @@ __all__ = [
     "RegisterRead",
     "RegisterReapAnswer",
     "RegisterState",
+    "ReleaseRegisters",
     "RepairView",
     "ReplicaExplained",
     "ReplicaRead",
@@ -366,6 +374,7 @@ __all__ = [
     "Status",
     "Story",
     "Suspicion",
+    "SyncReleases",
     "Text",
     "ThrottleHints",
     "ThrottleMoves",

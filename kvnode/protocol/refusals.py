@@ -45,6 +45,7 @@ DEADLINE_AHEAD = _declare(
 )
 MALFORMED = _declare("malformed", "a record is malformed")
 SECOND_VALUE = _declare("second_value", "it has accepted another value under this ballot")
+VALUES_TOO_LARGE = _declare("values_too_large", "its values of these keys are too large to send")
 HINTS_FULL = _declare("hints_full", "it has no room for more hints")
 HINT_FOR_NOBODY = _declare("hint_for_nobody", "it cannot keep a hint for that node")
 HINT_DUPLICATE = _declare("hint_duplicate", "it holds a copy of that write already")

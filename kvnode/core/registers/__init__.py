@@ -21,7 +21,11 @@ waiting.py      rounds that wait for a transaction, or for another node
 rules.py        what is wrong with a `strong` request, or with its condition
 intents.py      the writes by which a transaction locks, commits and frees a register
 staging.py      commits a transaction on keys with the same owners in one round
-staged.py       what that makes of one register
+recorded.py     commits one on keys with different owners, by a record in the first key
+majorities.py   counts the votes on its steps
+releases.py     releases its keys, and then removes the record
+attempt.py      what those two commits do alike
+staged.py       what they make of one register
 stragglers.py   owners that had not accepted when the client was answered
 repair.py       brings owners to one value, by a round
 reaper.py       drops deleted registers

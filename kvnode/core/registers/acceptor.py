@@ -4,7 +4,7 @@ Promises: no acceptance leaves before it is durable, and no promise before it or
 (`state/promises.py`). None is ever taken back; no ballot is acted on after its deadline. Never: votes while
 this node may have lost a vote, during a restore, or with a damaged register; decodes a value:
 its proposer has made it, and a checksum covers its way here. Input: PrepareRegisters, AcceptRegisters,
-ProposeRegisters, StageRegisters, AdvanceRegisters, ReadRegister.
+ProposeRegisters, StageRegisters, AdvanceRegisters, ReadRegister, and those of a commit by a record.
 
 A register is kept apart from the key's versions. A proposer asks the acceptor of its own node like
 any other: its vote, too, counts only after its commit (docs/internals/requests.md "Unique numbers").
@@ -48,10 +48,13 @@ from kvnode.protocol.consensus import (
     AdvanceRegisters,
     KeyVote,
     PrepareRegisters,
+    PrepareTransaction,
     ProposeRegisters,
     ReadRegister,
     RegisterRead,
+    ReleaseRegisters,
     StageRegisters,
+    SyncReleases,
     Verdict,
     Votes,
 )
@@ -86,6 +89,15 @@ class Acceptor:
         else:
             votes, durable = self.promise(sender, request)
         self._outbox.reply(sender, votes, volatile=not durable)
+
+    def on_prepare_transaction(self, sender: NodeId, request: PrepareTransaction) -> None:
+        """Answer the Prepare of a commit by a record, unless its values exceed the sender's room."""
+        if loadable(self._local, request.keys) == len(request.keys):
+            votes, is_durable = self.promise(sender, request)
+            size = sum(map(len, (votes.values or {}).values()))
+            if size + sum([len(vote.record) for vote in votes.votes]) <= request.room:
+                return self._outbox.reply(sender, votes, volatile=not is_durable)
+        return self._outbox.send(sender, ReplicaRefused(request.rid, refusals.VALUES_TOO_LARGE))
 
     def _promise_what_fits(self, sender: NodeId, request: PrepareRegisters) -> tuple[Votes, bool]:
         """A proposer without copies is sent the values. Keys beyond a limit of bytes are voted on as if they
@@ -133,7 +145,7 @@ class Acceptor:
                 votes[place] = vote
             if vote is None or vote.verdict == Verdict.YES:
                 granted[key] = own
-        if sender != local.me:
+        if sender != local.me and request.ranks:
             self._prepares.on_prepare(sender, keys, request.ranks)
         if sender != local.me and len(values) < len(keys) and min(kept) < VALUED:
             vacant = [key for key, register in zip(keys, kept, strict=True) if register < VALUED]
@@ -231,11 +243,17 @@ class Acceptor:
             assert_acceptable(key, kept[place], accepted[key], local.promises.ballots)
         if ballot.by & RELEASED == RELEASED:
             self._outbox.defer_registers(accepted)
+            if type(request) is ReleaseRegisters:
+                self._outbox.ack_deferred(sender, Votes(request.rid, list(votes.values())))
             return self._wake_all(request.keys if self._waiters.count else [])
         self._outbox.keep_registers(accepted)
         listed = list(votes.values())
         self._outbox.note_unsynced(sender, listed)
         return self._outbox.ack(sender, Votes(request.rid, listed))
+
+    def on_sync_releases(self, sender: NodeId, request: SyncReleases) -> None:
+        """A coordinator waits for the acknowledgement of its releases."""
+        self._outbox.flush()
 
     def _wake_all(self, keys: list[bytes]) -> None:
         for key in keys:

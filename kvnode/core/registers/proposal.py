@@ -51,7 +51,7 @@ from kvnode.protocol.requests import (
     FENCING_PROTOCOL,
     can_be_fenced,
 )
-from kvnode.protocol.transactions import ENDINGS, INTENT_WRITES
+from kvnode.protocol.transactions import DECIDE, ENDINGS, INTENT_WRITES
 from kvnode.protocol.types import Record
 
 
@@ -154,7 +154,8 @@ def _next(local: Local, one: Round, ask: Put, current: Record, writes: bytes) ->
             # Its id stays nowhere, so an earlier attempt may still come and find another value.
             return causes.EARLIER_ATTEMPT_PENDING()
         # What one owner alone has accepted could be chosen after this answer. This ends it.
-        return current or ((MISSING,) if one.maybe_applied or one.follows_another else ())
+        may_surface = one.maybe_applied or one.follows_another or ask.function == DECIDE
+        return current or ((MISSING,) if may_surface else ())
     if version.meta in COLLECTIONS and (
         len(version.value or b"") > plain_bytes_max(local.settings.page_bytes)
         and not local.caches.has(ask.key)

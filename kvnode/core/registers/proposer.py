@@ -134,7 +134,9 @@ class Proposer:
         self._gathered: list[Round] = []
         """Rounds that wait for more, or for the ceiling: until the next tick at most."""
         self.reserved: dict[bytes, Callable[[bytes], None]] = {}
-        """Key of a commit in one round -> whom to tell when a write of it is over. New writes wait."""
+        """Key of a commit without locks -> whom to tell when a write of it is over. New writes wait."""
+        self.on_reserved: Callable[[bytes], None] = lambda _: None
+        """Is told of each key for which a write waits in that way."""
         self.waiters = Waiters()
         self.remote = RemoteWrites(local, forward)
         self.open_prepares = OpenPrepares(local)
@@ -250,12 +252,15 @@ class Proposer:
             self.batches.prepare(one)
 
     def _start_remote(self, rounds: list[Round]) -> list[Round]:
-        """Send a Prepare for the keys of other nodes. Returns the rounds of this node's own."""
+        """Send a Prepare for the keys of other nodes. Returns the rounds of its own keys, and those that
+        `_holds_back` ends or parks.
+        """
         local = self._local
         held = local.routes.held
         own = []
         for one in rounds:
-            if one.partition in held or one.deadline <= local.now:
+            must_wait = one.ask.key in self.reserved and type(one.ask) is Put
+            if one.partition in held or one.deadline <= local.now or must_wait:
                 own.append(one)
                 continue
             one.accepted = NOT_ACCEPTED
@@ -276,6 +281,7 @@ class Proposer:
             self.fail(one, one.overdue(self._local))
         elif one.ask.key in self.reserved and type(one.ask) is Put:
             self.open_prepares.yielding.setdefault(one.ask.key, []).append(one)
+            self.on_reserved(one.ask.key)
         elif intent and not one.needs_prepare and blocks(intent, one.writes[0]):
             self._wait(one, intent)
         elif self.open_prepares.older(one.ask.key, one.began) and _may_yield(one):

@@ -1,4 +1,4 @@
-"""Staged intents: what becomes of one register of a commit in one round.
+"""Staged intents: what becomes of one register of a commit in one round, or by a record.
 
 Promises: whoever releases an intent makes the same version of it. Never: looks at another key, or at a
 clock. See docs/internals/one-round-commit.md.
@@ -8,7 +8,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from kvnode.core.functions import Content
+from kvnode.core.functions.stored import stored
 from kvnode.core.registers import writeids
+from kvnode.core.registers.nextversion import next_version
 from kvnode.core.values.consensus import (
     ACCEPTED,
     HEAD_BYTES,
@@ -38,12 +41,23 @@ from kvnode.protocol.transactions import (
 )
 from kvnode.protocol.types import (
     Ballot,
+    Intent,
     Version,
+    WallMillis,
     decode_record,
     decode_stored_record,
     encode_record,
     time_to_wall,
 )
+
+
+def staged_version(
+    key: bytes, old: Version, new: Content | None, intent: Intent, wall: WallMillis
+) -> Version:
+    """The old version with a staged intent. new: None if the key is only read."""
+    assert intent.staged is not None
+    draft = replace(old, intent=replace(intent, write=None if new is None else stored(new)))
+    return next_version(key, draft, writeids.listed((draft,)), intent.staged, wall, None)
 
 
 def released(key: bytes, version: Version) -> Version:
@@ -66,9 +80,11 @@ def released(key: bytes, version: Version) -> Version:
 def as_found(key: bytes, version: Version, accepted: Ballot) -> Version:
     """What a round carries on of a version with an intent: its own ballot will hide the witnesses."""
     intent = version.intent
-    if intent is None or intent.confirmed or not is_confirmed(intent, accepted):
+    if intent is None or intent.confirmed:
         return version
-    if key != intent.first:
+    if not (intent.committed or is_confirmed(intent, accepted)):
+        return version
+    if intent.committed or key != intent.first:
         return replace(version, intent=replace(intent, confirmed=True))
     record = replace(intent, write=None, committed=True, confirmed=True)
     return replace(released(key, version), intent=record)

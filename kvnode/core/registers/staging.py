@@ -20,17 +20,16 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions import Content
-from kvnode.core.functions.stored import content_of, stored
-from kvnode.core.registers import writeids
+from kvnode.core.functions.stored import content_of
+from kvnode.core.registers.attempt import CommitAttempt
 from kvnode.core.registers.choice import as_of
 from kvnode.core.registers.intents import MISSING
-from kvnode.core.registers.nextversion import next_version
 from kvnode.core.registers.proposer import Proposer
-from kvnode.core.registers.staged import advanced, register_of, released
+from kvnode.core.registers.staged import advanced, register_of, released, staged_version
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
-from kvnode.core.tasks.scheduler import Coroutine, Future
+from kvnode.core.tasks.scheduler import Coroutine
 from kvnode.core.values.consensus import (
     ACCEPTED,
     HEAD_BYTES,
@@ -82,7 +81,7 @@ class StagedCommits:
             from_node(Votes, self.on_votes), from_node(ReplicaRefused, self._on_refused)
         )
         self.tallies: dict[int, StepVotes] = {}
-        self.waiting: dict[StagedCommit, None] = {}
+        self.waiting: dict[CommitAttempt, None] = {}
         self.late: set[NodeId] = set()
         """The peers that had not voted when their last commit ended. The next does not wait for them."""
         self.busy_until: Millis = 0
@@ -168,15 +167,14 @@ class StagedCommits:
         assert self.waiting or not self.tallies, "votes are counted for no commit"
 
 
-class StagedCommit:
-    """One attempt. Whoever begins it calls `end`."""
+class StagedCommit(CommitAttempt):
+    """One attempt."""
+
+    reads_owners = is_aborted = False
 
     def __init__(self, staging: StagedCommits) -> None:
+        super().__init__(staging.local, staging.proposer, staging.waiting)
         self._staging = staging
-        self._local = staging.local
-        self._proposer = staging.proposer
-        self._reserved: list[bytes] = []
-        self._woken = Future()
         self._tallies: list[StepVotes] = []
         self._peers: tuple[NodeId, ...] = ()
         self._keys: list[bytes] = []
@@ -184,40 +182,22 @@ class StagedCommit:
         self._registers: list[bytes] = []
         self._versions: list[Version] = []
         self._deadline: Millis = 0
-        self.ballot = NO_BALLOT
-
-    def wake(self, _: object = None) -> None:
-        """Something may have happened that this commit waits for."""
-        self._woken.resolve()
-
-    def _wait(self, condition: Callable[[], object], ms: Millis) -> Coroutine[bool]:
-        """Ends with whether a condition has come true within this time."""
-        until = self._local.now + ms
-        while not condition():
-            if self._local.now >= until:
-                return False
-            self._woken = Future()
-            self._staging.waiting[self] = None
-            yield self._woken
-            del self._staging.waiting[self]
-        return True
 
     # ---- reading ---------------------------------------------------------------------------
 
     def read(
-        self, wanted: Mapping[bytes, Content | None], rank: Time, after: Time
+        self, wanted: Mapping[bytes, Content | None], rank: Time, after: Time, room: int
     ) -> Coroutine[dict[bytes, Content] | None]:
         """This node's copies, on which `commit` may build in this turn. None if they need locks.
 
-        after: the time after which the new versions must be dated.
+        after: the time after which the new versions must be dated. room: not needed, as no owner sends a value.
         """
         local, reserved = self._local, self._proposer.reserved
         self._keys = keys = sorted(wanted)
         new = sorted(wanted.keys() - self._reserved) if self._reserved else keys
         if self._staging.peers_of(keys) is None or not reserved.keys().isdisjoint(new):
             return None
-        reserved.update(dict.fromkeys(new, self.wake))
-        self._reserved += new
+        self._reserve(new)
         if not (yield from self._wait(self._is_ready, config.STAGED_WAIT_MS)):
             return None
         peers = self._staging.peers_of(keys)
@@ -245,8 +225,7 @@ class StagedCommit:
     def _is_ready(self) -> bool:
         """Whether this node's earlier writes of the keys are over and durable, and its ceiling is."""
         local, proposer = self._local, self._proposer
-        writing = proposer.lanes.writing.keys() & self._keys
-        if not writing <= proposer.open_prepares.yielding.keys():
+        if not self._writes_are_over(self._keys):
             return False
         if proposer.batches.confirming:
             proposer.batches.accept_confirmed()
@@ -296,11 +275,9 @@ class StagedCommit:
         local.standing.staged_until = local.now + config.FENCE_MS / 2
         others = tuple(keys[1:])
         for place, key in enumerate(keys):
-            write = None if (content := wanted[key]) is None else stored(content)
-            staged = replace(intent, write=write, others=() if place else others)
-            draft = replace(self._versions[place], intent=staged)
-            self._versions[place] = next_version(
-                key, draft, writeids.listed((draft,)), self.ballot, local.cluster_wall, None
+            staged = intent if place else replace(intent, others=others)
+            self._versions[place] = staged_version(
+                key, self._versions[place], wanted[key], staged, local.cluster_wall
             )
         votes = self._tally(self._peers)
         registers: list[bytes] = []
@@ -408,13 +385,7 @@ class StagedCommit:
 
     def end(self) -> None:
         """Let this node's other writes of the keys go on."""
-        proposer = self._proposer
         for tally in self._tallies:
             del self._staging.tallies[tally.rid]
         self._tallies.clear()  # they refer to this commit, whose values would wait for the collector
-        for key in self._reserved:
-            del proposer.reserved[key]
-        if proposer.open_prepares.yielding:
-            for key in self._reserved:
-                proposer.wake(key)
-        self._reserved = []
+        super().end()

@@ -108,8 +108,10 @@ def _patience(one: Round, intent: Intent, wall: WallMillis) -> Millis:
     Wound-wait: transactions that hold keys can wait for each other in a circle, and each circle has an
     older one that waits for a younger one. That one does not wait for long.
     """
-    if intent.staged:  # no release follows once a round has carried it on
-        return 0 if intent.confirmed else config.STAGED_WAIT_MS
+    if intent.confirmed:  # no release follows once a round has carried it on
+        return 0
+    if intent.staged:
+        return min(max(intent.until - wall, config.STAGED_WAIT_MS), config.INTENT_WAIT_MS)
     if _wounds(one, intent) and not intent.committed:
         return config.INTENT_WAIT_MS_MIN
     return min(max(intent.until - wall, config.INTENT_WAIT_MS_MIN), config.INTENT_WAIT_MS_MAX)

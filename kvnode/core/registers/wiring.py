@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection
 from kvnode.core.registers.intake import Intake
 from kvnode.core.registers.proposer import Proposer
 from kvnode.core.registers.reaper import RegisterReaper
+from kvnode.core.registers.recorded import RecordCommits
 from kvnode.core.registers.recovery.holes import Holes
 from kvnode.core.registers.recovery.rejoin import Rejoin
 from kvnode.core.registers.remote import Forward
@@ -70,6 +71,7 @@ class Registering:
         proposer = self.proposer
         self.acceptor = proposer.acceptor
         self.staging = StagedCommits(local, proposer)
+        self.recorded = RecordCommits(local, proposer, self.staging, settle)
         self.intake = Intake(local, self.proposer, to_eventual)
         self.reaper = RegisterReaper(
             local,
@@ -89,6 +91,9 @@ class Registering:
             from_node(m.ProposeRegisters, self._on_propose),
             from_node(m.StageRegisters, self._on_propose),
             from_node(m.AdvanceRegisters, self.acceptor.on_advance),
+            from_node(m.PrepareTransaction, self._on_prepare_transaction),
+            from_node(m.ReleaseRegisters, self.acceptor.on_advance),
+            from_node(m.SyncReleases, self.acceptor.on_sync_releases),
             from_node(m.WantRegister, self._on_want),
             from_node(m.Votes, questions.route(m.Votes)),
             from_node(m.ReadRegister, self.acceptor.on_read_register),
@@ -100,6 +105,10 @@ class Registering:
     def _on_prepare(self, sender: NodeId, request: m.PrepareRegisters) -> None:
         self._accept_own_first(request.keys)
         self.acceptor.on_prepare(sender, request)
+
+    def _on_prepare_transaction(self, sender: NodeId, request: m.PrepareTransaction) -> None:
+        self._accept_own_first(request.keys)
+        self.acceptor.on_prepare_transaction(sender, request)
 
     def _on_want(self, sender: NodeId, want: m.WantRegister) -> None:
         routes = self._local.routes

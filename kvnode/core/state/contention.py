@@ -23,6 +23,8 @@ class ContendedKey(Struct, gc=False):
     """Whether a script or a transaction on several keys has used it here."""
     quick_owners: Collection[NodeId] = ()
     """At a node that does not own it: the owners that were quick to answer when a write was outbid."""
+    takes_locks: bool = False
+    """Whether a commit by a record was outbid here after it had staged."""
 
 
 class Contention:
@@ -57,6 +59,16 @@ class Contention:
         self.mark(key, now)
         if key in self.keys:
             self.keys[key].quick_owners = owners
+
+    def leave_to_locks(self, key: bytes, now: Millis) -> None:
+        """Others have aborted a commit by a record. The next would pay for that, and for locks as well."""
+        self.mark(key, now)
+        if key in self.keys:
+            self.keys[key].takes_locks = True
+
+    def takes_locks(self, key: bytes) -> bool:
+        """Whether the transactions on a key had better not try a record."""
+        return key in self.keys and self.keys[key].takes_locks
 
     def quick_owners(self, key: bytes) -> Collection[NodeId]:
         """The owners to which the writes of a key are best forwarded, if any are known."""

@@ -88,6 +88,8 @@ class Outbox:
         self._aside: Aside | None = None
         self.deferred: dict[bytes, bytes] = {}
         """See `defer_registers`. Invariant: there are none while a turn has anything else aside."""
+        self._deferred_acks: list[tuple[Address, Message]] = []
+        """See `ack_deferred`. Invariant: there are none without `deferred` registers."""
         self.postponed: Sends = {}
         """See `send_with_next`."""
         self._control: Sends = {}
@@ -241,6 +243,13 @@ class Outbox:
         """
         (self.deferred if self._aside is None else self._aside.registers).update(registers)
 
+    def ack_deferred(self, to: Address, message: Message) -> None:
+        """Leave once the deferred registers are durable, too. That causes no commit either."""
+        if self.deferred:
+            self._deferred_acks.append((to, message))
+        else:
+            self.ack(to, message)
+
     def flush(self) -> None:
         """Have the deferred registers committed in this turn, and the postponed messages sent."""
         for to in self.postponed:
@@ -333,6 +342,9 @@ class Outbox:
             if self.deferred:
                 self._aside.registers.update(self.deferred)
                 self.deferred.clear()
+                for to, message in self._deferred_acks:
+                    self.ack(to, message)
+                self._deferred_acks.clear()
         return self._aside
 
     @property

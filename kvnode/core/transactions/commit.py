@@ -4,7 +4,7 @@ Promises: every reply rests on contents that its keys held at one moment, at whi
 Never: holds a lock while a script is evaluated for the first time.
 
     evaluate     on guesses, without a lock (`plan.py`)
-    validate     by one read, by `kv:swap`, by staging (`oneround.py`), or by locks (`locking.py`)
+    validate     by one read, by `kv:swap`, by staging or a Prepare (`oneround.py`), or by locks (`locking.py`)
                  a wrong guess: evaluate again on what was found, and keep the locks
     commit       the swap, the staged intents, or the first key
 
@@ -40,7 +40,7 @@ from kvnode.core.transactions.locking import (
     new_rank,
     reply_of,
 )
-from kvnode.core.transactions.oneround import Stages, decide
+from kvnode.core.transactions.oneround import Stager, Stages, decide
 from kvnode.core.transactions.pending import HANDED_BACK, Pending
 from kvnode.core.transactions.plan import BatchPlan, Planner, content_in_record, has_head
 from kvnode.core.transactions.receipts import is_used, receipt_with
@@ -68,7 +68,7 @@ class BatchHost(Protocol):
     tasks: Tasks
     evaluator: Evaluator
     read_list: ReadList
-    stage: Callable[[], Stages]
+    stage: Stager
     finishing: set[int]
     """The ids of the attempts whose keys this node releases."""
     raced: dict[bytes, Millis]
@@ -94,6 +94,7 @@ class BatchCommit:
     _locking_ms: Millis = 0
     locks = False
     """Whether it has begun to stage or to lock."""
+    _has_staged = False
     lacks_memory = False
     """Whether it has given up for want of memory. Its transactions are not answered then."""
 
@@ -132,8 +133,12 @@ class BatchCommit:
         result: Progress
         if self._declared == 1 and not must_lock:
             result = yield from self._with_swap(planner.keys[0])
-        else:
+        elif self._local.routes.sole_peers or not self._is_read_by_prepare():
             result = yield from planner.plan({}, self.allowed_ms)
+        elif (planned := (yield from self._after_prepare())) is None:
+            return None
+        else:
+            result = planned
         if type(result) is BatchPlan:
             if len(planner.keys) > self._declared and not host.claim(self, planner.keys):
                 return None
@@ -145,7 +150,7 @@ class BatchCommit:
                 return host.finish(self, confirmed)
             if not confirmed:
                 self.locks = True
-                left = yield from self._in_one_round(result)
+                left = result if self._has_staged else (yield from self._without_locks(result))
                 return None if left is None else (yield from self._with_locks(left))
             result = result.replies
         return host.finish(self, result)
@@ -246,17 +251,45 @@ class BatchCommit:
         rid, ms = self._host.tasks.rids.next(), int(self.allowed_ms) or 1
         return Put(rid, key, None, DEFAULT, STRONG, ms, number=self._rank, function=name, args=args)
 
-    # ---- in one round ----------------------------------------------------------------------
+    # ---- in one round, or by a record ------------------------------------------------------
 
-    def _in_one_round(self, plan: BatchPlan) -> Coroutine[BatchPlan | None]:
+    def _is_read_by_prepare(self) -> bool:
+        """Scripts declare keys that they do not use, and a large collection has to name its pages first."""
+        planner = self.planner
+        if planner.batch.has_scripts or not self._local.paged_keys.hinted.isdisjoint(planner.keys):
+            return False
+        return self._host.stage.takes([*planner.keys, *planner.overwritten])
+
+    def _after_prepare(self) -> Coroutine[BatchPlan | Failed | None]:
+        """Plan without a fetch. If that lacks values, commit on those of the Prepare, or else fetch them.
+
+        Ends with None if the batch is finished.
+        """
+        planner = self.planner
+        planner.leaves_unread = True
+        plan = yield from planner.plan({}, self.allowed_ms)
+        planner.leaves_unread = False
+        if not isinstance(plan, BatchPlan) or plan.replies:
+            return plan
+        self.locks = True
+        left = yield from self._without_locks(plan)
+        if left is None or left.replies:
+            return left
+        return (yield from planner.plan({}, self.allowed_ms))
+
+    def _without_locks(self, plan: BatchPlan) -> Coroutine[BatchPlan | None]:
         """Ends with the plan that needs locks; None if the batch is finished."""
-        attempt = self._host.stage()
+        self._has_staged = True
+        wanted = self._to_read(plan)
+        attempt = self._host.stage.begin(wanted)
         try:
-            result, unfinished = yield from self._stage(attempt, plan)
+            result, unfinished = yield from self._stage(attempt, plan, wanted)
         finally:
             attempt.end()
         if isinstance(result, BatchPlan):
-            if unfinished is not None and (yield from self._settle(unfinished, result)):
+            if unfinished is not None and attempt.is_aborted:
+                yield from self._drop(unfinished, result)
+            elif unfinished is not None and (yield from self._settle(unfinished, result)):
                 return None
             if not (self._local.contention.keys and self._host.gives_way(self)):
                 return result
@@ -264,29 +297,50 @@ class BatchCommit:
         self._host.finish(self, result)
         return None
 
-    def _stage(self, attempt: Stages, plan: BatchPlan) -> Coroutine[tuple[Progress, Intent | None]]:
-        """Commit on this node's copies. Ends with the plan and its intent if that did not finish."""
+    def _to_read(self, plan: BatchPlan) -> Wanted:
+        """`_wanted`, and for a plan that is not evaluated yet what it is likely to write."""
+        wanted = self._wanted(plan)
+        if not plan.replies:
+            receipts = [each.receipt.key for each in self.members if each.receipt]
+            wanted |= dict.fromkeys([*self.planner.overwritten, *receipts])
+        return wanted
+
+    def _room(self, plan: BatchPlan) -> int:
+        """The bytes of values that one owner may send. They are likely to resemble the plan's."""
+        batch = self.planner.batch
+        contents = *plan.reads.values(), *plan.changes.values()
+        likely = 2 * sum([len(content.value or b"") for content in contents])
+        free = self._local.memory.small * len(batch.requests)
+        if free < likely <= config.STAGING_BYTES_MAX and self._host.evaluator.reserve(
+            batch, likely
+        ):
+            return likely
+        return free
+
+    def _stage(
+        self, attempt: Stages, plan: BatchPlan, wanted: Wanted
+    ) -> Coroutine[tuple[Progress, Intent | None]]:
+        """Validate and commit. Ends with the plan and its intent if that did not finish."""
         local, watched = self._local, self.members[0].request.watched
+        asks = attempt.reads_owners
         for _ in range(config.STAGING_PLANS):
-            wanted = self._wanted(plan)
-            contents = yield from attempt.read(wanted, self._rank, plan.after)
-            if contents is None or not plan.replies or local.now >= self._deadline:
+            room = self._room(plan) if asks else 0
+            contents = yield from attempt.read(wanted, self._rank, plan.after, room)
+            if contents is None or not (plan.replies or asks) or local.now >= self._deadline:
                 break
             if any(version_of(contents[key]) != seen for key, seen in watched.items()):
                 break
             handed_back = self.has_forwarded and self._hand_back(contents, plan)
             if not self.members:
                 return HANDED_BACK, None
-            if not handed_back and plan.holds_with(contents):
+            versions = not asks or self.planner.sees_versions
+            if plan.replies and not handed_back and plan.holds_with(contents, versions=versions):
                 self._note_users(plan)
                 intent = new_intent(local, min(wanted), 0, self._rank)
                 intent = replace(intent, until=0, staged=attempt.ballot)
                 if not (yield from attempt.commit(wanted, intent, self._deadline)):
                     return plan, intent
-                local.counters["transactions_committed"] += 1
-                local.counters["transactions_in_one_round"] += 1
-                self._meter_untagged(plan)
-                local.latency.record(int((local.now - self.began) * 1000))
+                self._count_commit(plan, by_record=asks)
                 return plan.replies, None
             slow = self._host.tasks.sleep(config.STAGED_WAIT_MS)
             slow.waiters.append(lambda _: attempt.end())  # nobody else can end a reservation
@@ -295,7 +349,25 @@ class BatchCommit:
             if not isinstance(renewed, BatchPlan):
                 return renewed, None
             plan = renewed
+            wanted = self._to_read(plan)
         return plan, None
+
+    def _count_commit(self, plan: BatchPlan, *, by_record: bool) -> None:
+        local = self._local
+        local.counters["transactions_committed"] += 1
+        if by_record:
+            local.counters["transactions_by_record"] += 1
+            self._host.evaluator.copies.remote.note(plan.reads | plan.changes)
+        else:
+            local.counters["transactions_in_one_round"] += 1
+            self._meter_untagged(plan)
+        local.latency.record(int((local.now - self.began) * 1000))
+
+    def _drop(self, intent: Intent, plan: BatchPlan) -> Coroutine[None]:
+        """Free the keys of a transaction whose record was never sent."""
+        self._local.counters["transactions_aborted"] += 1
+        writes = IntentWrites(self._local, self._host.tasks.rids, intent)
+        yield from writes.drop(sorted(self._wanted(plan))[1:])
 
     def _meter_untagged(self, plan: BatchPlan) -> None:
         """Count a batch that would have taken locks on more nodes. Items of tables take no hash tag."""

@@ -32,7 +32,7 @@ from kvnode.core.transactions.bundles import Bundles
 from kvnode.core.transactions.commit import ReadList
 from kvnode.core.transactions.evaluator import Batch
 from kvnode.core.transactions.locking import IntentWrites, is_committed, reply_of
-from kvnode.core.transactions.oneround import Decision, Stages, decide
+from kvnode.core.transactions.oneround import Decision, Stager, decide
 from kvnode.core.transactions.paged.collector import PageCollector
 from kvnode.core.transactions.paged.pagedreads import PagedReads
 from kvnode.core.transactions.paged.wholevalues import WholeValues
@@ -82,7 +82,7 @@ class Transactions:
         settled: Callable[[bytes], None],
         read_list: ReadList,
         publisher: Publishes,
-        stage: Callable[[], Stages],
+        stage: Stager,
     ) -> None:
         """`settled` is told when `settle` has done what it can.
         `read_list` begins to read keys at one moment, if it can (`requests/batchreads.py`).

@@ -6,7 +6,7 @@ settle. See docs/internals/one-round-commit.md.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from kvnode.core.functions import Content
@@ -28,20 +28,34 @@ from kvnode.protocol.types import Ballot, Intent, Millis, Time
 
 
 class Stages(Protocol):
-    """One attempt (`registers/staging.py`)."""
+    """One attempt (`registers/staging.py`, `registers/recorded.py`)."""
 
     ballot: Ballot
+    reads_owners: bool
+    """Whether `read` asks the owners. Otherwise it returns this node's copies."""
+    is_aborted: bool
+    """After a failed commit: whether it is known that the transaction can never take effect."""
 
     def read(
-        self, wanted: Wanted, rank: Time, after: Time
+        self, wanted: Wanted, rank: Time, after: Time, room: int
     ) -> Coroutine[Mapping[bytes, Content] | None]:
-        """This node's copies; None if the keys need locks."""
+        """The contents to build on; None if the keys need locks. No reply may rest on them alone."""
 
     def commit(self, wanted: Wanted, intent: Intent, deadline: Millis) -> Coroutine[bool]:
         """Write over them. After False the transaction has to be settled."""
 
     def end(self) -> None:
         """Let this node's other writes of the keys go on."""
+
+
+class Stager(Protocol):
+    """The commits without locks of one node."""
+
+    def takes(self, keys: Collection[bytes]) -> bool:
+        """Whether an attempt on these keys would ask their owners."""
+
+    def begin(self, keys: Collection[bytes]) -> Stages:
+        """An attempt for a batch that expects to use these keys."""
 
 
 class Decision(NamedTuple):

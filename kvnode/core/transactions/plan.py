@@ -72,6 +72,8 @@ class Planner:
     """Evaluates one batch, as often as it takes."""
 
     failed_keys: Set[bytes] = frozenset()
+    leaves_unread = False
+    """Whether the Prepare of a commit will read the keys of other nodes, so that they need no fetch."""
 
     def __init__(
         self, local: Local, tasks: Tasks, evaluator: Evaluator, members: list[Pending]
@@ -173,6 +175,8 @@ class Planner:
         self, unknown: list[bytes], reads: Changes, timeout: Millis
     ) -> Coroutine[BatchPlan | Failed | None]:
         """Fetch the keys of other nodes. Ends with None if the batch can be evaluated now."""
+        if self.leaves_unread and not has_head(reads):
+            return BatchPlan(reads)
         held_first = self._read_by_its_hold(unknown)
         fetched = [key for key in unknown if key != held_first]
         failure = yield from self._fetch(fetched, reads, timeout)

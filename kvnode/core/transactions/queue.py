@@ -12,7 +12,7 @@ See docs/internals/commit-queue.md "Batches".
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from itertools import count
 
 from msgspec import Struct
@@ -29,7 +29,7 @@ from kvnode.core.transactions.commit import BatchCommit, ReadList
 from kvnode.core.transactions.evaluator import Evaluator
 from kvnode.core.transactions.forwarding import Forwarding
 from kvnode.core.transactions.locking import ABORTED, is_committed
-from kvnode.core.transactions.oneround import Stages
+from kvnode.core.transactions.oneround import Stager
 from kvnode.core.transactions.pending import HANDED_BACK, Pending
 from kvnode.protocol import causes
 from kvnode.protocol.messages import Error, Failed
@@ -58,7 +58,7 @@ class CommitQueue:
         tasks: Tasks,
         read_list: ReadList,
         publisher: Publishes,
-        stage: Callable[[], Stages],
+        stage: Stager,
     ) -> None:
         self.local = local
         self.tasks = tasks

@@ -15,7 +15,7 @@ import sys
 from collections.abc import Iterator
 from enum import Enum, auto
 from functools import cache
-from itertools import permutations, product
+from itertools import combinations, permutations, product
 from typing import NamedTuple
 
 from tests.sim.registers.commit_model import (
@@ -35,6 +35,7 @@ from tests.sim.registers.staged_register import (
     Fact,
     Flaw,
     Known,
+    Outcome,
     Register,
     Rounds,
     Row,
@@ -92,6 +93,14 @@ class LockingRounds(Rounds):
         if chosen.value.intent in LOCKS:
             return facts | {(chosen.value.intent, Fact.APPLIED)}
         return frozenset(fact for fact in facts if fact[0] not in LOCKS or fact[1] is Fact.APPLIED)
+
+    def _whole(self, register: Register, ending: Known | None) -> Iterator[Outcome]:
+        yield from super()._whole(register, ending)
+        if self._flaw is Flaw.RECORD_4_VERDICT_NOT_CHOSEN and register.is_first:
+            for quorum in combinations(register.voters, 2):
+                found = register.merged(quorum).value
+                if found.intent and found.confirmed:
+                    yield register, frozenset({(found.intent, Fact.COMMITTED)})
 
     def _learned_by_promises(self, facts: frozenset[Known]) -> frozenset[Known]:
         return facts if self._flaw is Flaw.RECORD_5_DECIDES_BY_PROMISES else frozenset()
@@ -191,7 +200,7 @@ class RecordModel(CommitModel):
             is_free = not earlier or self.may_remove(state, earlier)
             if is_free or self.flaw is Flaw.RECORD_7_REPLACED_EARLY:
                 yield state.with_transaction(transaction._replace(record_sent=True))
-        if self.enough(first.accepted, Flaw.RECORD_3_ONE_VOTE):
+        if self.enough(first.accepted, Flaw.RECORD_3_ONE_VOTE) and gave_up not in state.facts:
             yield state._replace(facts=state.facts | {(transaction.ballot, Fact.ANSWERED)})
 
     # ---- an owner --------------------------------------------------------------------------
@@ -394,6 +403,7 @@ LONG = {
     "two-delayed": (Scenario(delayed=2, rounds=0), Meets.NOTHING),
     "move-long": (Scenario(move=True, rounds=2), Meets.NOTHING),
     "lost-disk-long": (Scenario(lost_disks=1, rounds=3), Meets.NOTHING),
+    "two-lost-disks": (Scenario(lost_disks=2, rounds=1), Meets.NOTHING),
     "reaping-long": (Scenario(reaping=True, restarts=True, rounds=2), Meets.NOTHING),
     "locks-long": (Scenario(rounds=3, backups=False), Meets.LOCKS),
     "earlier-one-round": (Scenario(coordinators=(0, 1), rounds=1), Meets.EARLIER_ONE_ROUND),

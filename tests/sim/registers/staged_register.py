@@ -45,6 +45,7 @@ class Flaw(IntEnum):
     RECORD_1_IGNORES_INTENT = auto()
     RECORD_2_ONE_VOTE = auto()
     RECORD_3_ONE_VOTE = auto()
+    RECORD_4_VERDICT_NOT_CHOSEN = auto()
     RECORD_5_DECIDES_BY_PROMISES = auto()
     RECORD_6_ONE_RELEASE = auto()
     RECORD_6_UNSYNCED_RELEASE = auto()

@@ -14,11 +14,11 @@ from tests.sim.registers.test_commit_model import (
 FAILURES = [
     (Flaw.RECORD_2_ONE_VOTE, Scenario(), LOST),
     (Flaw.RECORD_3_ONE_VOTE, Scenario(), LOST),
-    (Flaw.RULE_7_LOW_IN_FIRST_KEY, Scenario(), LOST),
+    (Flaw.RECORD_4_VERDICT_NOT_CHOSEN, Scenario(), TORN),
     (Flaw.RECORD_5_DECIDES_BY_PROMISES, Scenario(reaping=True), TORN),
     (Flaw.RECORD_6_ONE_RELEASE, Scenario(), LOST),
     (Flaw.RECORD_6_UNSYNCED_RELEASE, Scenario(restarts=True), LOST),
-    (Flaw.RECORD_8_GIVES_UP_LATE, Scenario(), LOST),
+    (Flaw.RECORD_8_GIVES_UP_LATE, Scenario(), TORN),
     (Flaw.IGNORES_EPOCH, Scenario(move=True), LOST),
     (Flaw.REFILLS_EARLY, Scenario(lost_disks=1), LOST),
 ]
