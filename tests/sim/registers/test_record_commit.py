@@ -166,10 +166,9 @@ def test_the_record_stays_until_a_majority_has_released(story, replaced):
     assert ask(story.world, VIA, *story.both) == [2, 2]
     if replaced:
         Client(story.world, VIA).send(*story.multi(story.a, story.c))
-    story.world.run(300)
-    assert story.backups() == {(2, 2)}
-
-    story.world.run(1_000)
+    for _ in range(130):
+        story.world.run(10)
+        assert {b for _, b in story.backups()} == {2}
 
     assert not story.locked_at(story.a)
     assert story.values() == [2 + replaced, 2]
@@ -179,8 +178,7 @@ def test_a_release_counts_only_once_it_is_durable(story):
     story.holds = lambda to, each: type(each) is m.ReleaseRegisters
     assert ask(story.world, VIA, *story.both) == [2, 2]
     story.world.run(20)
-    slow = set(story.world.owners(story.b)) - set(story.world.owners(story.a)[:2])
-    for name in slow:
+    for name in story.world.owners(story.b):
         story.world.disk(name).commit = 3_000, 3_000
     story.deliver()
     for _ in range(40):
