@@ -24,7 +24,7 @@ RequestHead = tuple[int, int, int, list[bytes], list[int]]
 """The first fields of every request about registers."""
 
 
-class Step(Struct, eq=False):
+class CommitStep(Struct, eq=False):
     """One message to each owner of some keys."""
 
     rid: int
@@ -67,15 +67,15 @@ class Majorities:
         self._rids = local.questions.asker(
             from_node(Votes, self._on_votes), from_node(ReplicaRefused, self._on_refused)
         )
-        self.steps: dict[int, Step] = {}
+        self.steps: dict[int, CommitStep] = {}
 
-    def begin(self, groups: Mapping[Owners, list[bytes]], on_end: Callable[[], None]) -> Step:
+    def begin(self, groups: Mapping[Owners, list[bytes]], on_end: Callable[[], None]) -> CommitStep:
         """A step for these keys, by their owners. The caller sends it to those in `waiting`."""
         keys_of: dict[NodeId, list[bytes]] = defaultdict(list)
         for owners, keys in groups.items():
             for owner in owners:
                 keys_of[owner] += keys
-        step = Step(
+        step = CommitStep(
             rid=self._rids.next(),
             on_end=on_end,
             keys_of=keys_of,
@@ -88,7 +88,7 @@ class Majorities:
         self.steps[step.rid] = step
         return step
 
-    def heads(self, step: Step, deadline: Millis) -> dict[NodeId, RequestHead]:
+    def heads(self, step: CommitStep, deadline: Millis) -> dict[NodeId, RequestHead]:
         """Whom a new step asks, and how each request begins."""
         local, heads = self._local, {}
         for owner, keys in step.keys_of.items():
@@ -98,11 +98,11 @@ class Majorities:
                 heads[owner] = step.rid, max(epochs), until, keys, epochs
         return heads
 
-    def end(self, step: Step) -> None:
+    def end(self, step: CommitStep) -> None:
         """Count no further vote."""
         del self.steps[step.rid]
 
-    def end_accept(self, step: Step, deadline: Millis) -> None:
+    def end_accept(self, step: CommitStep, deadline: Millis) -> None:
         """The same for an Accept. Repair is told of each owner that does not take it in time."""
         self.end(step)
         lacking = {node: keys for node, keys in step.keys_of.items() if node not in step.agreed}
@@ -139,14 +139,19 @@ class Majorities:
             if step.rid in self.steps:
                 _lose(step, peer)
 
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        for step in self.steps.values():
+            assert step.waiting or step.is_over, "a step waits for nobody"
 
-def _lose(step: Step, owner: NodeId) -> None:
+
+def _lose(step: CommitStep, owner: NodeId) -> None:
     if owner in step.waiting:
         step.waiting.remove(owner)
         _count(step)
 
 
-def _count(step: Step) -> None:
+def _count(step: CommitStep) -> None:
     step.count()
     if step.is_over:
         step.on_end()

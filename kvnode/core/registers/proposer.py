@@ -118,11 +118,14 @@ class Proposer:
         to_eventual: Redirect,
         forward: Forward,
         repair_later: Callable[[bytes, Ballot], None],
+        meets_reserved: Callable[[bytes], None],
     ) -> None:
         """`silent`: whether a member has missed heartbeats. `missed` is explained by `Stragglers`.
         `settle` ends the transaction that has locked a key, and then calls `wake`. `repair_later` is
-        told of a repair that was outbid, and by which ballot.
+        told of a repair that was outbid, and by which ballot. `meets_reserved` is told of a write
+        that waits for a key in `reserved`.
         """
+        self._meets_reserved = meets_reserved
         self._settle_intent = settle
         self._to_eventual = to_eventual
         self._repair_later = repair_later
@@ -135,8 +138,6 @@ class Proposer:
         """Rounds that wait for more, or for the ceiling: until the next tick at most."""
         self.reserved: dict[bytes, Callable[[bytes], None]] = {}
         """Key of a commit without locks -> whom to tell when a write of it is over. New writes wait."""
-        self.on_reserved: Callable[[bytes], None] = lambda _: None
-        """Is told of each key for which a write waits in that way."""
         self.waiters = Waiters()
         self.remote = RemoteWrites(local, forward)
         self.open_prepares = OpenPrepares(local)
@@ -281,7 +282,7 @@ class Proposer:
             self.fail(one, one.overdue(self._local))
         elif one.ask.key in self.reserved and type(one.ask) is Put:
             self.open_prepares.yielding.setdefault(one.ask.key, []).append(one)
-            self.on_reserved(one.ask.key)
+            self._meets_reserved(one.ask.key)
         elif intent and not one.needs_prepare and blocks(intent, one.writes[0]):
             self._wait(one, intent)
         elif self.open_prepares.older(one.ask.key, one.began) and _may_yield(one):

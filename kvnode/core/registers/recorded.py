@@ -21,7 +21,7 @@ from kvnode.core.functions.stored import content_of
 from kvnode.core.registers.attempt import CommitAttempt
 from kvnode.core.registers.choice import as_of
 from kvnode.core.registers.intents import MISSING
-from kvnode.core.registers.majorities import Majorities, Owners, Step
+from kvnode.core.registers.majorities import CommitStep, Majorities, Owners
 from kvnode.core.registers.proposer import Proposer
 from kvnode.core.registers.releases import OwnRecord, Releases
 from kvnode.core.registers.round import value_of
@@ -66,7 +66,6 @@ class RecordCommits:
         self.staging = staging
         self.majorities = Majorities(local, proposer.stragglers)
         self.releases = Releases(local, proposer, self.majorities, settle)
-        proposer.on_reserved = self.releases.on_write_waits
 
     def begin(self, keys: Collection[bytes]) -> StagedCommit | RecordCommit:
         """An attempt for a batch that expects to use these keys."""
@@ -120,6 +119,7 @@ class RecordCommits:
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         self.releases.check_invariants()
+        self.majorities.check_invariants()
 
 
 class RecordCommit(CommitAttempt):
@@ -206,7 +206,7 @@ class RecordCommit(CommitAttempt):
             self._found.clear()
         return True
 
-    def _prepare(self, keys: list[bytes], room: int) -> Coroutine[Step | None]:
+    def _prepare(self, keys: list[bytes], room: int) -> Coroutine[CommitStep | None]:
         """Rule 1. A key gets into `_found` if it has its majority, and is free to be staged."""
         if not keys:
             return None
@@ -362,7 +362,7 @@ class RecordCommit(CommitAttempt):
             self._releases.end(self._records.popitem()[1], is_gone=False)
 
 
-def _latest_copies(step: Step, named: Mapping[bytes, bytes]) -> dict[bytes, Copy]:
+def _latest_copies(step: CommitStep, named: Mapping[bytes, bytes]) -> dict[bytes, Copy]:
     """For each key the latest copy among the promises. A key of mode `eventual` is left out.
 
     named: this node's registers, as its Prepare has named them. An owner that holds the same says nothing.

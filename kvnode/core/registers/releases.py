@@ -19,7 +19,7 @@ from functools import partial
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.core.registers.majorities import Majorities, Owners, Step
+from kvnode.core.registers.majorities import CommitStep, Majorities, Owners
 from kvnode.core.registers.proposer import Proposer
 from kvnode.core.registers.waiting import Settle
 from kvnode.core.state.local import Local
@@ -39,7 +39,7 @@ class OwnRecord(Struct, eq=False, kw_only=True):
     deadline: Millis
     """After this no owner takes a step."""
     gives_up_at: Millis
-    release: Step
+    release: CommitStep
     is_hurried: bool = False
 
 

@@ -67,11 +67,12 @@ class Registering:
             to_eventual=to_eventual,
             forward=forward,
             repair_later=lambda key, above: self.repair.want(key, above),
+            meets_reserved=lambda key: self.recorded.releases.on_write_waits(key),
         )
         proposer = self.proposer
         self.acceptor = proposer.acceptor
         self.staging = StagedCommits(local, proposer)
-        self.recorded = RecordCommits(local, proposer, self.staging, settle)
+        self.recorded: RecordCommits = RecordCommits(local, proposer, self.staging, settle)
         self.intake = Intake(local, self.proposer, to_eventual)
         self.reaper = RegisterReaper(
             local,

@@ -41,6 +41,8 @@ from tests.sim.registers.staged_register import (
 )
 
 KEYS = (0, 1)
+TORN = "a transaction is torn"
+LOST = "an answered transaction is lost"
 NEW_OWNER = 3
 STATES_MAX = 1_500_000
 VERDICTS = (Fact.COMMITTED, Fact.ABORTED, Fact.NO_INTENT)
@@ -397,8 +399,8 @@ class CommitModel:
         done, failed = outcomes(state.facts)
         for ballot in done & failed:
             if (ballot, Fact.ANSWERED) in state.facts:
-                return "an answered transaction is lost"
-            return "a transaction is torn"
+                return LOST
+            return TORN
         if self.scenario.backups:
             for first, other in product(*map(readings, state.registers)):
                 if problem := backup_problem(first, other, state.facts):

@@ -1,14 +1,11 @@
 """The commit in one round is atomic in every state of a small cluster, and needs each of its rules."""
 
-import gc
-
 import pytest
 
-from tests.sim.registers.commit_model import LONG, QUICK, Scenario, check
+from tests.sim.registers.commit_model import LONG, LOST, QUICK, TORN, Scenario, check
 from tests.sim.registers.staged_register import Fact, Flaw
 
-TORN = "a transaction is torn"
-LOST = "an answered transaction is lost"
+pytestmark = pytest.mark.usefixtures("without_garbage_collection")
 FAILURES = [
     (Flaw.RULE_1_SOME_KEYS, Scenario(), TORN),
     (Flaw.RULE_1_BELOW_PROMISE, Scenario(delayed=1), LOST),
@@ -30,16 +27,6 @@ FAILURES = [
     (Flaw.BUILDS_ON_UNSYNCED_COMMIT, Scenario(coordinators=(0, 0)), TORN),
     (Flaw.REAPS_UNSYNCED_RELEASE, Scenario(reaping=True, restarts=True), LOST),
 ]
-
-
-@pytest.fixture(autouse=True)
-def without_garbage_collection():
-    """States have no cycles, and the collector would walk them again and again."""
-    was_enabled = gc.isenabled()
-    gc.disable()
-    yield
-    if was_enabled:
-        gc.enable()
 
 
 @pytest.mark.parametrize(

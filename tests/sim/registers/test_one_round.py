@@ -14,39 +14,20 @@ from kvnode.protocol.transactions import ENDINGS, HOLD
 from kvnode.protocol.types import STRONG, Ballot, Intent
 from tests.harness.cases import later
 from tests.harness.sim.doors import Client, ask, started
+from tests.harness.sim.holding import HeldMessages
 
 BOTH = "MULTI", "INCR a", "INCR b", "EXEC"
 
 
-class Story:
+class Story(HeldMessages):
     """Three nodes with a = b = 1, whose messages can be held back."""
 
     def __init__(self, monkeypatch):
-        self.world = started()
-        self.holds = lambda to, message: False
-        self.held = []
-        for node in self.world.nodes.values():
-            monkeypatch.setattr(node, "send", self._filtered(node.send))
+        super().__init__(started(), monkeypatch)
         for name in self.world.names:
             ask(self.world, name, "SET warm 1")
         ask(self.world, "n1", *BOTH)
         self.world.run(50)
-
-    def _filtered(self, send):
-        def filtered(sends):
-            passed = []
-            for to, messages in sends:
-                self.held += [(send, to, each) for each in messages if self.holds(to, each)]
-                if rest := [each for each in messages if not self.holds(to, each)]:
-                    passed.append((to, rest))
-            return send(passed)
-
-        return filtered
-
-    def deliver(self):
-        self.holds = lambda to, message: False
-        for send, to, message in self.held:
-            send([(to, [message])])
 
     def locked(self, name, key=b"a"):
         return bool(self.world.disk(name)._platter_registers[key][0] & LOCKED)
@@ -72,9 +53,6 @@ class Story:
         disks = [self.world.disk(name)._platter_registers for name in names]
         entries = EntryMerger(0).entries([], disks)
         return [int(each.register.value) for each in entries if each.key in (b"a", b"b")]
-
-    def counted(self, name):
-        return self.world.node("n1").local.counters["transactions_" + name]
 
 
 @pytest.fixture

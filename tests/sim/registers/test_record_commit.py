@@ -12,7 +12,7 @@ from kvnode.protocol import messages as m
 from kvnode.protocol.backup.snapshots import OpenSnapshot
 from tests.harness.cases import later
 from tests.harness.sim.doors import Client, ask, started
-from tests.sim.registers.test_one_round import Story
+from tests.harness.sim.holding import HeldMessages
 
 VIA = "n1"
 
@@ -22,15 +22,12 @@ def by_record(monkeypatch):
     monkeypatch.setattr(config, "RECORD_COMMITS", True)
 
 
-class RecordStory(Story):
+class RecordStory(HeldMessages):
     """Five nodes, and the keys a < b < c. The coordinator n1 owns none, and a and b have different owners."""
 
     def __init__(self, monkeypatch, *, written=True):
-        self.world = world = started(nodes=5)
-        self.holds = lambda to, message: False
-        self.held = []
-        for node in world.nodes.values():
-            monkeypatch.setattr(node, "send", self._filtered(node.send))
+        world = started(nodes=5)
+        super().__init__(world, monkeypatch)
         self.a = self._key("a", ())
         self.b, self.c = self._key("b", world.owners(self.a)), self._key("c", world.owners(self.a))
         self.both = self.multi(self.a, self.b)

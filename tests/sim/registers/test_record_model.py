@@ -3,14 +3,11 @@
 import pytest
 
 from tests.harness.cases import some
-from tests.sim.registers.commit_model import Scenario
+from tests.sim.registers.commit_model import LOST, TORN, Scenario
 from tests.sim.registers.record_model import LONG, QUICK, Meets, check
 from tests.sim.registers.staged_register import Fact, Flaw
-from tests.sim.registers.test_commit_model import LOST, TORN
-from tests.sim.registers.test_commit_model import (
-    without_garbage_collection as without_garbage_collection,
-)
 
+pytestmark = pytest.mark.usefixtures("without_garbage_collection")
 FAILURES = [
     (Flaw.RECORD_2_ONE_VOTE, Scenario(), LOST),
     (Flaw.RECORD_3_ONE_VOTE, Scenario(), LOST),
