@@ -1,7 +1,10 @@
-"""The script of `kvctl demo film`: five scenes from the other stories, with cues for the console.
+"""The script of `kvctl demo film`: six scenes, with cues for the console.
 
-Promises: each figure in a caption was measured, and each scene checks its claims. A caption fits into
-80 columns. Never: leaves the end of a fault to a timer, which would run on during a pause.
+Promises: each scene checks its claims, and a caption names each step that leaves a trace on the screen.
+A caption stays true until the next one, and fits into 80 columns. Never: leaves the end of a fault to
+a timer, which would run on during a pause.
+
+The Merkle scenes come last, because their test keys would make the ring of a later scene look uneven.
 """
 
 from __future__ import annotations
@@ -14,21 +17,29 @@ from typing import Any
 from kvctl import Client, KvError
 from kvctl.facts import conditions
 from kvctl.operate.look import look
+from kvctl.operate.lostwrites import LOST_KEYS
 from kvctl.render.merkle import paths_of
-from kvctl.scenarios.cues import WATCHED, Cue
+from kvctl.scenarios.cues import CAPTION_CELLS_MAX, WATCHED, Cue
 from kvnode.config import Settings
 from kvnode.protocol.requests import ClusterReport, ThrottleHints
 
 from . import hints, merkle, partition
 from .stage import Stage
 
-TITLE = "A short film of the console: replicas, hints, Merkle trees, siblings and a join"
-KEY, SEAT = "cart:1", "seat:12"
-CLUSTER = "-q", "64", "--no-fronts"
+TITLE = "A short film of the console: replicas, hints, siblings, a join and Merkle repair"
+CLUSTER = ("--no-fronts",)
 BATCHES, BATCH_KEYS = 12, 50
-HINTS_PER_S = 20
+HINTS_PER_S = 25
 """Slow enough to watch."""
+MANY_LOST_KEYS = 30_000
+"""Enough for a repair of several seconds, and written in a few."""
+STEP_S = 1.0
+"""For each level of the trees."""
+RESULT_S = 2.0
+"""The least time for the outcome of a step that takes a while."""
 WITHIN_S = 60.0
+CALM = r"(?s)\A(?!.*(DEGRADED|· paused))"
+"""Begins a pattern for an overview that lists no trouble."""
 
 
 class ConsoleClosed(Exception):
@@ -45,16 +56,29 @@ class Film:
         self.is_watched = False
         self.written: dict[bytes, bytes] = {}
         self.failed_writes = 0
+        self.cart = ""
+        """The key that the playground has made."""
+        self.owners: list[str] = []
+        """Those of the cart. Ann writes through the first, and Bob through the last."""
 
-    def shot(self, caption: str, seconds: float, **more: Any) -> None:
+    def shot(self, caption: str, command: str = "", **more: Any) -> None:
         """Have the console show something, and wait until it has. Raises `ConsoleClosed`."""
-        command = self.stage.last_command
-        cue = Cue(scene=self.scene, caption=caption, command=command, seconds=seconds, **more)
+        assert len(caption) <= CAPTION_CELLS_MAX, caption
+        cue = Cue(scene=self.scene, caption=caption, command=command, **more)
         print(cue.line, flush=True)
         reply = sys.stdin.readline()
         if not reply:
             raise ConsoleClosed
         self.is_watched = reply.strip() == WATCHED
+
+    def run(self, caption: str, command: str, **more: Any) -> Any:
+        """Run a command while its caption is read, and return its JSON."""
+        self.shot(caption, command, leads=True, **more)
+        return self.stage.must(*command.split())
+
+    def play(self, caption: str, action: str, awaits: str) -> None:
+        """Have a writer of the playground make a request."""
+        self.shot(caption, screen="play", action=action, awaits=awaits, seconds=RESULT_S)
 
     def write(self, count: int) -> dict[bytes, bytes]:
         """Write new keys, and return those that were acknowledged."""
@@ -73,107 +97,97 @@ class Film:
         )
 
 
+def on_each_owner(pattern: str) -> str:
+    """A pattern for the playground, once all three owners of the cart have this in their row."""
+    return rf"(?s)( owner +{pattern}.*){{3}}"
+
+
 def replicas(film: Film) -> None:
-    """A key, its place on the ring, and its copies."""
-    film.write(600)
-    film.shot("Five real nodes run on this machine. None of them is a leader.", 3)
-    film.stage.must("put", KEY, "milk", "-w", "all")
-    owners = film.client.admin.explain(KEY).owners
-    film.stage.claim(
-        f"{KEY} has three replicas: {', '.join(owners)}",
-        sum(merkle.holds(film.client, node, KEY) for node in owners) == 3,
+    """A key, its copies, and its place on the ring."""
+    stage, client = film.stage, film.client
+    film.shot("Five real nodes run on this machine. None of them is a leader.")
+    caption = "Ann puts milk into a shopping cart. Three nodes keep a replica of it."
+    film.play(caption, "write('Ann')", on_each_owner("● milk"))
+    if not stage.wait("the cart", lambda: any(client.scan("play:", timeout=10))):
+        raise SystemExit("the playground has not written its cart")
+    (film.cart,) = (item.key.decode() for item in client.scan("play:", timeout=10))
+    film.owners = list(client.admin.explain(film.cart).owners)
+    owners = ", ".join(film.owners)
+    stage.claim(
+        f"the cart has three replicas: {owners}",
+        sum(merkle.holds(client, node, film.cart) for node in film.owners) == 3,
     )
-    caption = f"The hash of {KEY} is a place on the ring, which {', '.join(owners)} own."
-    film.shot(caption, 4, screen=f"ring /{KEY}", awaits="slot", still=True)
-    caption = "Each of the three keeps a replica, with a vector clock."
-    film.shot(caption, 3, screen=f"key {KEY}", awaits="Sx")
+    film.play("Both read the cart, Bob through another node.", "read", "Bob via.* get .*milk")
+    caption = f"The cart's key hashes to a place on the ring. Its owners are {owners}."
+    film.shot(caption, screen=f"ring /{film.cart}", awaits="slot", still=True)
 
 
 def handoff(film: Film) -> None:
     """A node dies, hints pile up, and drain when it is back."""
     stage, client = film.stage, film.client
-    victim = client.admin.explain(KEY).owners[-1]
-    if film.is_watched:
-        client.admin.ask_each(lambda rid, _: ThrottleHints(rid, HINTS_PER_S))
-    stage.must("fault", "kill", victim)
-    film.shot(f"{victim} is killed. The other nodes notice its silence.", 3)
+    victim = film.owners[1]
+    others = [member.id for member in client.admin.ring().members if member.id != victim]
+    caption = f"Now {victim} gets killed. The other nodes soon notice its silence."
+    film.run(caption, f"fault kill {victim}")
+    film.shot(caption, stage.last_command, awaits=f"{victim} is down")
     missed: dict[bytes, bytes] = {}
-    caption = f"Writes go on. Other nodes keep what {victim} misses, as hints."
-    for _ in range(BATCHES):
+    caption = f"A client writes new keys. Other nodes keep what {victim} misses, as hints."
+    for batch in range(BATCHES):
         missed |= hints.owned(client, victim, film.write(BATCH_KEYS))
-        film.shot(caption, 0.35)
-    stage.claim(
-        f"no write failed, and {len(missed)} hints wait for {victim}",
-        stage.wait("the hints", lambda: hints.node(stage, victim)["hints_for_it"] >= len(missed))
-        and bool(missed)
-        and not film.failed_writes,
-    )
-    film.shot(caption, 0, awaits=f"{victim}.* down", still=True)
+        film.shot(caption, leads=True, seconds=0.3, awaits="" if batch else "waiting")
+    count = len(missed)
+    caption = f"The client has written {len(film.written)} keys. {count} hints wait for {victim}."
+    stage.claim(f"no write failed while {victim} was dead", bool(missed) and not film.failed_writes)
+    film.shot(caption, awaits=f"{count} waiting", still=True)
+    if film.is_watched:
+        client.admin.ask_each(lambda rid, _: ThrottleHints(rid, HINTS_PER_S), others)
+    caption = f"{victim} restarts and gets its hints: slowed down, and with Merkle repair paused."
+    film.shot(caption, f"fault restart {victim}", leads=True)
     hints.restart_without_repair(stage, client, victim)
-    film.shot(f"{victim} is back, and the hints drain to it. Merkle repair is paused meanwhile.", 3)
+    is_drained = film.reaches(conditions.hints_drained)
     stage.claim(
-        f"all {len(missed)} hints were delivered, and {victim} has their keys",
-        film.reaches(conditions.hints_drained)
-        and hints.delivered(client) >= len(missed)
+        f"all {count} hints were delivered, and {victim} has their keys",
+        is_drained
+        and hints.delivered(client) >= count
         and all(merkle.holds(client, victim, key) for key in missed),
     )
-    hints.pause_repair(client, paused=False)
-    film.shot(f"{victim} has caught up on {len(missed)} writes.", 2)
     client.admin.ask_each(lambda rid, _: ThrottleHints(rid, Settings().hints_per_s, reset=True))
-
-
-def trees(film: Film) -> None:
-    """Writes are lost without a hint, and Merkle trees find them."""
-    stage, client = film.stage, film.client
-    film.reaches(conditions.converged)
-    # An exchange during the writes would also send keys that are merely under way.
-    hints.pause_repair(client, paused=True)
-    loss = merkle.lose_writes(stage, merkle.NODE)
     hints.pause_repair(client, paused=False)
-    lost = len(loss["lost"])
-    film.shot(
-        f"{merkle.NODE} loses {lost} writes, and there is no hint. Only Merkle repair can tell.", 5
-    )
-    trace = merkle.repairing_exchange(stage, client, loss)
-    keys = merkle.claim_repair(stage, client, loss, trace)
-    caption = "Two replicas compare their trees, and follow only the hashes that differ."
-    drawn = f"{trace.nodes_compared} hashes"
-    film.shot(caption, 1, screen="repair", awaits=drawn)
-    for _ in range(paths_of(trace)[0].steps + 1):
-        film.shot(caption, 0.9, screen="repair", action="step(1)")
-    caption = f"{trace.nodes_compared} hashes found the {lost} lost keys among {keys:,}."
-    film.shot(caption, 3, screen="repair", awaits=drawn, still=True)
-    # So many keys in one partition would make the later scenes look unbalanced.
-    client.delete_many([item.key for item in client.scan(loss["prefix"], timeout=10)], timeout=10)
+    caption = f"All {count} hints are delivered. Merkle repair is on again."
+    film.shot(caption, awaits=rf"{CALM}.*{count} of {count} delivered")
 
 
 def siblings(film: Film) -> None:
     """Two people write one key on the two sides of a network partition."""
     stage, client = film.stage, film.client
-    screen = f"key {SEAT}"
-    client.put(SEAT, b"free", w="all", timeout=10)
-    stage.must("fault", "partition", ",".join(partition.MINOR), "--for", "1d")
-    caption = "The network splits. Each side takes the other for dead."
-    film.shot(caption, 0)
-    stage.claim("each side calls the other down", stage.wait("it", lambda: partition.split(client)))
-    film.shot(caption, 3, screen="ring", awaits="2 sides")
-    for name, side in (("Ann", partition.MINOR), ("Bob", partition.MAJOR)):
-        stage.must("put", SEAT, name, "--as", name, "--via", side[0])
-        caption = f"{name} books {SEAT} on the side of {', '.join(side)}, and succeeds."
-        film.shot(caption, 2, screen=screen, awaits=f'"{name}"')
-    stage.must("fault", "heal", "--all")
+    nodes = [member.id for member in client.admin.ring().members]
+    fallback = next(node for node in nodes if node not in film.owners)
+    minor = sorted((film.owners[0], fallback))
+    major = [node for node in nodes if node not in minor]
+    caption = "The network splits. The nodes need a moment to find out how."
+    film.run(caption, f"fault partition {','.join(minor)} --for 1d", screen="ring")
+    stage.claim(
+        "each side calls the other down",
+        stage.wait("the split", lambda: partition.split(client, minor, major)),
+    )
+    caption = f"Ann's side has {', '.join(minor)}, and Bob's has {', '.join(major)}."
+    film.shot(caption, stage.last_command, screen="ring", awaits="2 sides", seconds=RESULT_S)
+    caption = f"Ann adds eggs. Her side has only one owner of the cart, so {fallback} stands in."
+    film.play(caption, "write('Ann')", "● milk,eggs")
+    film.play("Bob adds tea on his side. He cannot see Ann's eggs.", "write('Bob')", "● milk,tea")
+    caption = "Now the network heals, and the hints go to the owners."
+    film.run(caption, "fault heal --all", screen="play")
     film.reaches(conditions.converged)
     stage.claim(
         "both writes are kept, as siblings",
-        sorted(partition.seen(client, SEAT, "eventual")) == [b"Ann", b"Bob"],
+        sorted(partition.seen(client, film.cart, "eventual")) == [b"milk,eggs", b"milk,tea"],
     )
-    caption = "The network heals. Neither write had seen the other, so both stay: siblings."
-    film.shot(caption, 4, screen=screen, awaits="2 siblings", still=True)
-    stage.must("put", SEAT, "Ann+Bob", "--context", client.fetch(SEAT).context)
-    stage.claim(
-        "a merge leaves one value", partition.seen(client, SEAT, "eventual") == [b"Ann+Bob"]
-    )
-    film.shot("A write that has seen both merges them.", 1, screen=screen, awaits=r'"Ann\+Bob"')
+    caption = "Neither write had seen the other, so each replica keeps both: siblings."
+    film.shot(caption, screen="play", awaits=on_each_owner(r"●[^\n]*siblings"), still=True)
+    caption = "Bob reads both siblings and merges them. One cart replaces them."
+    film.play(caption, "merge", on_each_owner(r"● milk,\w+,\w+"))
+    carts = [sorted(cart.split(b",")) for cart in partition.seen(client, film.cart, "eventual")]
+    stage.claim("the merge leaves one cart with all items", carts == [[b"eggs", b"milk", b"tea"]])
 
 
 def join(film: Film) -> None:
@@ -181,13 +195,12 @@ def join(film: Film) -> None:
     stage, client = film.stage, film.client
     old_nodes = [member.id for member in client.admin.ring().members]
     before = {node: hints.owned(client, node, film.written) for node in old_nodes}
-    new = stage.must("node", "add")["node"]
+    new = film.run("A sixth node starts, and asks to join.", "node add")["node"]
     stage.must("cluster", "join", new)
-    stage.must("cluster", "plan")
-    caption = f"{new} is to join. It takes a few partitions from each node."
-    film.shot(caption, 4, screen="plan", awaits="after", still=True)
-    stage.must("cluster", "commit")
-    film.shot(f"The partitions move to {new}.", 2, screen="ring")
+    caption = f"The plan for its join: {new} takes some copies from each node."
+    film.run(caption, "cluster plan", screen="plan")
+    film.shot(caption, stage.last_command, screen="plan", awaits="after", still=True)
+    film.run(f"A commit moves those copies to {new}.", "cluster commit", screen="ring")
     is_ready = film.reaches(conditions.ring_ready) and film.reaches(conditions.converged)
     with stage.client() as fresh:
         moved = hints.owned(fresh, new, film.written)
@@ -199,15 +212,59 @@ def join(film: Film) -> None:
             and all(hints.owned(fresh, n, film.written).keys() <= before[n].keys() for n in before),
         )
         stage.claim_there("every acknowledged write is there", fresh, film.written)
-    film.shot(f"Only {share:.0%} of the copies moved, and all of them to {new}.", 4, screen="ring")
+    caption = f"{new} now has about a sixth of the copies. A check has read the keys back."
+    film.shot(caption, screen="ring", awaits=f"{new} up")
+
+
+def trees(film: Film) -> None:
+    """Writes are lost without a hint, and Merkle trees find them."""
+    stage, client = film.stage, film.client
+    caption = f"With repair paused, {merkle.NODE} loses {LOST_KEYS} of many writes. No hint is kept for them."
+    film.shot(caption, f"fault lose-writes {merkle.NODE}", leads=True)
+    # An exchange during the writes would also send keys that are merely under way.
+    hints.pause_repair(client, paused=True)
+    loss = merkle.lose_writes(stage, merkle.NODE)
+    film.shot(caption, stage.last_command, awaits=" 1 differing", seconds=RESULT_S)
+    hints.pause_repair(client, paused=False)
+    caption = "Repair resumes. Step by step: two replicas follow the hashes that differ."
+    film.shot(caption, leads=True, awaits=r"(?s)\A(?!.*· paused)")
+    trace = merkle.repairing_exchange(stage, client, loss)
+    film.shot(caption, leads=True, awaits=f"repaired {trace.keys_repaired} keys")
+    for _ in range(paths_of(trace)[0].steps):
+        film.shot(caption, screen="repair", action="step(1)", leads=True, seconds=STEP_S)
+    caption = (
+        f"{trace.nodes_compared} hashes were enough to find and repair the {LOST_KEYS} lost keys."
+    )
+    drawn = f"{trace.nodes_compared} hashes"
+    film.shot(caption, screen="repair", action="step(1)", awaits=drawn, leads=True, still=True)
+    merkle.claim_repair(stage, client, loss, trace)
+
+
+def large_repair(film: Film) -> None:
+    """A node lacks keys in all its partitions, and repair brings them at its usual speed."""
+    stage, client, node = film.stage, film.client, merkle.NODE
+    caption = (
+        f"Now {node} loses {MANY_LOST_KEYS:,} new keys. Differences show once the writes stop."
+    )
+    lost = film.run(caption, f"fault lose-writes {node} --keys {MANY_LOST_KEYS}")["lost"]
+    caption = "Merkle repair turns the partitions that differ (×) into equal ones (■)."
+    film.shot(caption, leads=True, awaits=f"{node} lacks keys")
+    stage.claim(
+        f"all Merkle roots are equal again, after {node} had lost {len(lost):,} keys",
+        film.reaches(conditions.converged)
+        and all(merkle.holds(client, node, key) for key in lost[:: len(lost) // 20]),
+    )
+    caption = f"{node} has its keys back, and all partitions are equal."
+    film.shot(caption, awaits=rf"{CALM}.*repaired [\d,]+ keys in \d", still=True)
 
 
 SCENES = {
     "Replicas": replicas,
     "Hinted handoff": handoff,
-    "Merkle repair": trees,
     "Network partition": siblings,
     "A node joins": join,
+    "Merkle trees": trees,
+    "A large repair": large_repair,
 }
 
 
@@ -224,5 +281,6 @@ def run() -> int:
             stage.say(stage.score)
             stage.say("Next: kvctl up, then kvctl dashboard. kvctl demo lists more demos.")
             film.scene = "The end"
-            film.shot(f"{stage.score} The controls are yours: try the keys below.", 0, last=True)
+            caption = f"The film checked itself: {stage.score} The controls are yours."
+            film.shot(caption, last=True)
     return 0 if all(claim.holds for claim in stage.claims) else 1

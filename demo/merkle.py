@@ -89,8 +89,8 @@ def repairing_exchange(stage: Stage, client: Client, loss: Any) -> ExchangeTrace
     return max(found, key=lambda trace: trace.keys_repaired)
 
 
-def claim_repair(stage: Stage, client: Client, loss: Any, trace: ExchangeTrace) -> int:
-    """Check what the exchange has found, and its cost. Returns the keys of the partition."""
+def claim_repair(stage: Stage, client: Client, loss: Any, trace: ExchangeTrace) -> None:
+    """Check what the exchange has found, and its cost."""
     node, lost = loss["node"], loss["lost"]
     stage.claim(
         f"the trees of {trace.node} and {trace.peer} found the {len(lost)} keys, and {node} has them",
@@ -103,4 +103,3 @@ def claim_repair(stage: Stage, client: Client, loss: Any, trace: ExchangeTrace) 
         "under a fifth as many",
         0 < 5 * trace.nodes_compared < keys,
     )
-    return keys

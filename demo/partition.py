@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from rich.table import Table
@@ -128,7 +129,7 @@ def majority_in(client: Client, key: str, nodes: tuple[str, ...]) -> bool:
     return sum(owner in nodes for owner in owners) > len(owners) // 2
 
 
-def split(client: Client) -> bool:
+def split(client: Client, minor: Sequence[str] = MINOR, major: Sequence[str] = MAJOR) -> bool:
     """Whether each node holds all of the other side to be down."""
     told = client.admin.ask_each(lambda rid, _: Status(rid, 200))
     views = {
@@ -139,7 +140,7 @@ def split(client: Client) -> bool:
         if report is not None and report.id == node
         for view in report.peers
     }
-    return all(views.get(pair) == "down" for a in MINOR for b in MAJOR for pair in ((a, b), (b, a)))
+    return all(views.get(pair) == "down" for a in minor for b in major for pair in ((a, b), (b, a)))
 
 
 def table(told: dict[tuple[str, str], Side]) -> Table:

@@ -1,7 +1,8 @@
 """The console that shows `kvctl demo film`: it follows the cues of a story, and adds captions.
 
-Promises: space pauses the story and the picture. After the last cue the user has the controls, and
-the console closes if nobody takes them. Never: draws anything but the live cluster.
+Promises: each caption stands long enough to be read, unless enter skips it. Space pauses the story
+and the picture. After the last cue the user has the controls, and the console closes if nobody takes
+them. Never: draws anything but the live cluster.
 """
 
 from __future__ import annotations
@@ -15,6 +16,8 @@ from time import monotonic
 from textual import events
 
 from kvctl.console.app import Console
+from kvctl.console.widgets.keybar import KeyBar
+from kvctl.console.widgets.screennames import ScreenNames
 from kvctl.console.widgets.tones import Line, line_width
 from kvctl.scenarios.cues import UNWATCHED, WATCHED, Cue, cue_in
 
@@ -24,6 +27,8 @@ IDLE_S = 30.0
 CATCH_UP_S = 6.0
 """How long a shot waits for its screen to be up to date."""
 PIPE_SIZE = 100, 30
+ADVISED_KEYS = "traffic", "kill_marked", "lose_writes"
+"""The keys that empty panels suggest."""
 
 
 class FilmConsole(Console):
@@ -35,6 +40,10 @@ class FilmConsole(Console):
     is_paused = False
     has_controls = False
     _closes_at: float | None = None
+    _unread_s = 0.0
+    """For how much longer the caption must stand."""
+    _is_skipped = False
+    """Whether the viewer has asked for the next caption."""
 
     def on_mount(self) -> None:
         """Start the film."""
@@ -61,7 +70,7 @@ class FilmConsole(Console):
         assert self.story is not None
         is_over = False
         while not is_over:
-            await self._wait(STEP_S)
+            await self._tick_film()
             is_over = self.story.over
             for line in self.story.news():
                 cue = cue_in(line)
@@ -77,43 +86,66 @@ class FilmConsole(Console):
         """`_follow_story` reads it, at the film's own pace."""
 
     async def _shoot(self, cue: Cue) -> None:
-        before, self.cue = self.cue, cue
-        if cue.caption != before.caption and not cue.last:
+        is_new = cue.caption != self.cue.caption
+        if is_new and not cue.last:
             self._write_line(cue.caption)
-        if self.printer is not None and not cue.still:
+        if self.printer is not None and not (cue.still or cue.action):
+            self.cue = cue
             return
-        if cue.screen != before.screen or self.printer is not None:
-            if cue.screen.startswith("key "):
-                self.show_screen("keys")  # the tab to which that page belongs
-            self.show_screen(cue.screen)
+        opens = cue.screen != self.cue.screen or self.printer is not None
+        is_result = is_new and not (opens or cue.action)
+        if is_result:  # it is not true before the picture shows it
+            await self._catch_up(cue.awaits)
+        if is_new:
+            await self._linger(self._unread_s)
+            self._unread_s = cue.reading_s
+            self._is_skipped = False
+        self.cue = cue
+        if opens:
+            await self._open(cue.screen)
+        self._renew()
         if cue.action:
             await self.screen.run_action(cue.action)
-        self._renew()
-        if cue.awaits:
+        if not is_result:
             await self._catch_up(cue.awaits)
-        if self.printer is None:
-            await self._wait(cue.seconds)
-        else:
+        if cue.still and self.printer is not None:
             self._write_line("\n".join(("", *self._frame(), "")))
+        if not cue.last:
+            await self._linger(cue.seconds if cue.leads else max(cue.seconds, self._unread_s))
+
+    async def _open(self, screen: str) -> None:
+        """Show a screen, and wait until it can take an action."""
+        self.show_screen(screen)
+        while not self.screen.is_mounted:
+            await self._tick_film()
 
     async def _catch_up(self, pattern: str) -> None:
+        if not pattern:
+            return
         since_ms = self.now_ms()
         self.feed.poll_now()
-        self._read_again()
-        deadline = monotonic() + CATCH_UP_S
-        while monotonic() < deadline:
-            await self._wait(3 * STEP_S)
+        left_s = CATCH_UP_S
+        while left_s > 0:
+            for _ in range(3):
+                left_s -= await self._tick_film()
             body = "\n".join(self._frame()).replace(self.cue.caption, "")
             if self.view.at_ms >= since_ms and re.search(pattern, body):
                 return
 
-    async def _wait(self, seconds: float) -> None:
-        """Let so much time pass, not counting pauses."""
-        while seconds > 0 or self.is_paused:
+    async def _linger(self, seconds: float) -> None:
+        """Give the viewer so much time, unless there is none or they skip it."""
+        while seconds > 0 and self.printer is None and not self._is_skipped:
+            seconds -= await self._tick_film()
+
+    async def _tick_film(self) -> float:
+        """Let a moment pass, and any pause. Returns the length of that moment."""
+        while True:
             began = monotonic()
             await asyncio.sleep(STEP_S)
             if not self.is_paused:
-                seconds -= monotonic() - began
+                passed_s = monotonic() - began
+                self._unread_s -= passed_s
+                return passed_s
 
     def _frame(self) -> list[str]:
         return [strip.text.rstrip() for strip in self.screen._compositor.render_strips()]
@@ -126,20 +158,32 @@ class FilmConsole(Console):
 
     @property
     def story_lines(self) -> list[Line]:
-        """The scene with its command and the film's keys, and below them the caption."""
+        """The scene with its command, and below them the caption."""
         if self.printer is not None or (self.has_controls and self._closes_at is None):
             return []
-        keys = "space resumes · q quits " if self.is_paused else "space pauses · q quits "
+        note = "paused " if self.is_paused else ""
         if self._closes_at is not None:
-            keys = f"ends in {max(0, self._closes_at - monotonic()):.0f}s unless you press a key "
-        width = self.size.width
+            note = f"ends in {max(0, self._closes_at - monotonic()):.0f}s unless you press a key "
         head = [(f" {self.cue.scene} ", "ground on accent")]
         if self.cue.command:
             head.append((f" $ kvctl {self.cue.command}", "accent"))
-        if line_width(head) + len(keys) >= width:
-            head, keys = (head[:1], keys) if self.is_paused else (head, "")
-        gap = " " * (width - line_width(head) - len(keys))
-        return [(*head, gap, (keys, "dim")), ((f" {self.cue.caption}", "bright"),)]
+        gap = " " * (self.size.width - line_width(head) - len(note))
+        return [(*head, gap, (note, "warn")), ((f" {self.cue.caption}", "bright"),)]
+
+    def _renew_keys(self) -> None:
+        """Until the film is over, only its own keys are shown, and no names of screens."""
+        super()._renew_keys()
+        pause = "Resume" if self.is_paused else "Pause"
+        keys = (("space", pause), ("enter", "Skip ahead"), ("q", "Quit"))
+        is_watching = not self.has_controls and self.printer is None
+        for screen in self.screen_stack:
+            screen.query(ScreenNames).set(display=not is_watching)
+            for bar in screen.query(KeyBar):
+                bar.show_only(keys if is_watching else ())
+
+    def key_for(self, key_id: str) -> str:
+        """No key is suggested that the film would ignore."""
+        return "" if key_id in ADVISED_KEYS and not self.has_controls else super().key_for(key_id)
 
     def traffic_line(self, *, invite: bool) -> Line:
         """No key is offered that the film would ignore."""
@@ -159,12 +203,18 @@ class FilmConsole(Console):
 
     def _film_key(self, key: str) -> None:
         if key == "space":
-            self.is_paused = not self.is_paused
-            self.state.held = self.is_paused
-            self._renew()
+            self._pause(paused=not self.is_paused)
+        elif key == "enter":
+            self._is_skipped = True
+            self._pause(paused=False)
         elif key == "q":
             self.exit()
         elif key == "ctrl+c":
             self.exit(return_code=128 + signal.SIGINT)
         else:
-            self.say("You get the controls after the film. Space pauses it, and q quits.")
+            self.say("You get the controls after the film. Its own keys are at the bottom.")
+
+    def _pause(self, *, paused: bool) -> None:
+        self.is_paused = paused
+        self.state.held = paused
+        self._renew()

@@ -97,7 +97,8 @@ class Page(Screen[None], Cached):
     def footnotes(self) -> int:
         """How many lines the traffic, the story and the prompt take from the body now."""
         others = sum(self.query_one(f"#{name}").display for name in ("traffic", "prompt"))
-        return others + len(self.board.story_lines)
+        freed = not self.query_one(ScreenNames).display
+        return others + len(self.board.story_lines) - freed
 
     def _size_classes(self) -> dict[str, bool]:
         """Each class of `WIDTHS` and `HEIGHTS`, and whether the page has it at its size."""

@@ -12,6 +12,9 @@ from msgspec import Struct
 MARK = "cue: "
 WATCHED, UNWATCHED = "watched", "unwatched"
 """The replies. If nobody watches, the script slows nothing down."""
+CAPTION_CELLS_MAX = 78
+LOOK_S, READ_CELLS_PER_S = 1.0, 22
+"""A viewer needs a look at the picture, and the time to read."""
 
 
 class Cue(Struct, frozen=True, kw_only=True):
@@ -28,10 +31,17 @@ class Cue(Struct, frozen=True, kw_only=True):
     awaits: str = ""
     """A pattern that the screen has once it is up to date."""
     seconds: float = 0.0
-    """How long a viewer gets for it."""
+    """The least time for which the picture stands once it is up to date."""
+    leads: bool = False
+    """Whether the script goes on while the caption is read. The caption must stay true meanwhile."""
     still: bool = False
     """Whether a pipe gets its frame."""
     last: bool = False
+
+    @property
+    def reading_s(self) -> float:
+        """The least time for which the caption stands."""
+        return LOOK_S + len(self.caption) / READ_CELLS_PER_S if self.caption else 0.0
 
     @property
     def line(self) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import asynccontextmanager
 
-from kvctl.console.film import IDLE_S, FilmConsole
+from kvctl.console.film import CATCH_UP_S, IDLE_S, FilmConsole
 from kvctl.scenarios.cues import Cue
 from tests.harness.kvctl.pilot import CALM, Noted, Still, awaited, screen_text, typed, view_of
 
@@ -48,10 +48,51 @@ async def test_space_holds_the_script_back_and_other_keys_do_nothing():
         typed(app, "H", "3", "space")
         await asyncio.sleep(20)
         assert (app.story.replies, app.runner.lines, app.current_mode) == (0, [], "ring")
-        assert "space resumes" in screen_text(app)
+        assert "space Resume" in screen_text(app)
         typed(app, "space")
         await asyncio.sleep(3)
         assert app.story.replies == 1 and LAST.caption in screen_text(app)
+
+
+@awaited
+async def test_a_caption_stands_until_it_is_read_also_if_the_script_goes_on():
+    for leads in (False, True):
+        long = Cue(scene="1/6", caption="word " * 15, leads=leads)
+        async with playing(long, LAST) as app:
+            await asyncio.sleep(2.5)
+            assert app.cue == long and app.story.replies == leads
+            await asyncio.sleep(2)
+            assert app.cue == LAST
+
+
+@awaited
+async def test_enter_skips_all_shots_of_one_caption_and_ends_a_pause():
+    slow = Cue(scene="1/6", caption="One", seconds=60)
+    following = Cue(scene="1/6", caption="Two", seconds=60)
+    async with playing(slow, slow, following, LAST) as app:
+        typed(app, "space", "enter")
+        await asyncio.sleep(10)
+        assert (app.cue, app.story.replies) == (following, 2)
+
+
+@awaited
+async def test_a_result_is_not_told_while_the_picture_lacks_it():
+    result = Cue(scene="1/6", caption="Done", screen="ring", awaits="not on the screen")
+    async with playing(FIRST, result, LAST) as app:
+        await asyncio.sleep(CATCH_UP_S)
+        assert app.story.replies == 1 and FIRST.caption in screen_text(app)
+        await asyncio.sleep(2)
+        assert app.cue == result
+
+
+@awaited
+async def test_only_keys_that_work_are_shown():
+    async with playing(Cue(scene="1/6", caption="One", seconds=2), LAST) as app:
+        text = screen_text(app)
+        assert "enter Skip" in text and not any(key in text for key in ("Kill", "kills", "2 ring"))
+        await asyncio.sleep(3)
+        text = screen_text(app)
+        assert "enter Skip" not in text and "K Kill" in text and "2 ring" in text
 
 
 @awaited

@@ -34,7 +34,7 @@ RUN_BY_OTHER_TESTS = {
         "tests/live/test_restored.py"
         "::test_a_marked_directory_does_not_vote_while_its_only_witness_is_down"
     ),
-    "kvctl demo film": "tests/live/test_film.py::test_a_pipe_gets_five_scenes_with_their_frames",
+    "kvctl demo film": "tests/live/test_film.py::test_a_pipe_gets_six_scenes_with_their_frames",
     "kvctl demo tour": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
     "kvctl demo merkle": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
     "kvctl demo refill": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",

@@ -327,7 +327,7 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
         is_crowded = self.has_class("-low") or (
             self.has_class("other-view") and self.size.height < VERSIONS_FROM
         )
-        recipes.display = not (self.board.state.readonly or is_crowded)
+        recipes.display = not (self.board.state.readonly or is_crowded or self.board.story_lines)
         names = {"marked": self._marked, "own": self._marked.lower(), "other": other.lower()}
         recipes.entitle("Try these in order")
         recipes.styles.height = len(RECIPES) + recipes.styles.gutter.height

@@ -28,6 +28,13 @@ class KeyBar(Toned):
         self._ranks: dict[str | None, int] = {key: rank for rank, key in enumerate(first)}
         self._places: list[tuple[int, int, str]] = []
         """For each key, its first cell, the cell after its last, and the key itself."""
+        self._only: tuple[tuple[str, str], ...] = ()
+
+    def show_only(self, keys: tuple[tuple[str, str], ...]) -> None:
+        """Show these keys and their labels in place of the page's. With none, show the page's again."""
+        if keys != self._only:
+            self._only = keys
+            self.refresh()
 
     def on_mount(self) -> None:
         """Redraw the line when the keys of the page change."""
@@ -45,6 +52,8 @@ class KeyBar(Toned):
                 shown.setdefault(active.binding.action, active)
         ends = [shown.pop(action) for action in LAST if action in shown]
         right = [(self._called(a), a.binding.description, a.binding.key) for a in ends]
+        if self._only:
+            shown, right = {}, [(key, label, key) for key, label in self._only]
         room = width - sum(cell_len(name) + cell_len(text) + 3 for name, text, _ in right)
         parts: list[Segment] = []
         self._places = []
