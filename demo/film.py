@@ -29,9 +29,9 @@ from .stage import Stage
 TITLE = "A short film of the console: replicas, hints, siblings, a join and Merkle repair"
 CLUSTER = ("--no-fronts",)
 BATCHES, BATCH_KEYS = 12, 50
-HINTS_PER_S = 25
+HINTS_PER_S = 30
 """Slow enough to watch."""
-MANY_LOST_KEYS = 30_000
+MANY_LOST_KEYS = 20_000
 """Enough for a repair of several seconds, and written in a few."""
 STEP_S = 1.0
 """For each level of the trees."""
@@ -105,7 +105,7 @@ def on_each_owner(pattern: str) -> str:
 def replicas(film: Film) -> None:
     """A key, its copies, and its place on the ring."""
     stage, client = film.stage, film.client
-    film.shot("Five real nodes run on this machine. None of them is a leader.")
+    film.shot("Five real nodes run on this machine. None of them is a leader.", awaits="5 up")
     caption = "Ann puts milk into a shopping cart. Three nodes keep a replica of it."
     film.play(caption, "write('Ann')", on_each_owner("● milk"))
     if not stage.wait("the cart", lambda: any(client.scan("play:", timeout=10))):
@@ -119,7 +119,7 @@ def replicas(film: Film) -> None:
     )
     film.play("Both read the cart, Bob through another node.", "read", "Bob via.* get .*milk")
     caption = f"The cart's key hashes to a place on the ring. Its owners are {owners}."
-    film.shot(caption, screen=f"ring /{film.cart}", awaits="slot", still=True)
+    film.shot(caption, screen=f"ring /{film.cart}", awaits="→ owners", still=True)
 
 
 def handoff(film: Film) -> None:
@@ -164,7 +164,7 @@ def siblings(film: Film) -> None:
     fallback = next(node for node in nodes if node not in film.owners)
     minor = sorted((film.owners[0], fallback))
     major = [node for node in nodes if node not in minor]
-    caption = "The network splits. The nodes need a moment to find out how."
+    caption = "The network splits in two. At first, the nodes disagree about the sides."
     film.run(caption, f"fault partition {','.join(minor)} --for 1d", screen="ring")
     stage.claim(
         "each side calls the other down",
@@ -220,14 +220,14 @@ def trees(film: Film) -> None:
     """Writes are lost without a hint, and Merkle trees find them."""
     stage, client = film.stage, film.client
     caption = f"With repair paused, {merkle.NODE} loses {LOST_KEYS} of many writes. No hint is kept for them."
-    film.shot(caption, f"fault lose-writes {merkle.NODE}", leads=True)
     # An exchange during the writes would also send keys that are merely under way.
     hints.pause_repair(client, paused=True)
+    film.shot(caption, f"fault lose-writes {merkle.NODE}", leads=True, awaits="· paused")
     loss = merkle.lose_writes(stage, merkle.NODE)
     film.shot(caption, stage.last_command, awaits=" 1 differing", seconds=RESULT_S)
-    hints.pause_repair(client, paused=False)
     caption = "Repair resumes. Step by step: two replicas follow the hashes that differ."
-    film.shot(caption, leads=True, awaits=r"(?s)\A(?!.*· paused)")
+    film.shot(caption, leads=True)
+    hints.pause_repair(client, paused=False)
     trace = merkle.repairing_exchange(stage, client, loss)
     film.shot(caption, leads=True, awaits=f"repaired {trace.keys_repaired} keys")
     for _ in range(paths_of(trace)[0].steps):

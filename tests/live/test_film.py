@@ -20,7 +20,7 @@ FRAMES = (
     r"( owner +● milk,\w+ [^\n]*● milk,\w+ [^\n]*siblings.*){3}",
     "join n6",
     "roots differ",
-    "256 equal.*repaired 30,000 keys",
+    "256 equal.*repaired 20,000 keys",
 )
 """What the console itself must show in each scene."""
 
