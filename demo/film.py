@@ -39,7 +39,7 @@ RESULT_S = 2.0
 """The least time for the outcome of a step that takes a while."""
 WITHIN_S = 60.0
 CALM = r"(?s)\A(?!.*(DEGRADED|· paused))"
-"""Begins a pattern for an overview that lists no trouble."""
+"""A pattern for an overview that lists no trouble."""
 
 
 class ConsoleClosed(Exception):
@@ -151,10 +151,11 @@ def handoff(film: Film) -> None:
         and hints.delivered(client) >= count
         and all(merkle.holds(client, victim, key) for key in missed),
     )
+    caption = f"All {count} hints are delivered. Now Merkle repair is switched on again."
+    film.shot(caption, leads=True, awaits=f"{count} of {count} delivered")
     client.admin.ask_each(lambda rid, _: ThrottleHints(rid, Settings().hints_per_s, reset=True))
     hints.pause_repair(client, paused=False)
-    caption = f"All {count} hints are delivered. Merkle repair is on again."
-    film.shot(caption, awaits=rf"{CALM}.*{count} of {count} delivered")
+    film.shot(caption, awaits=CALM)
 
 
 def siblings(film: Film) -> None:
@@ -164,7 +165,7 @@ def siblings(film: Film) -> None:
     fallback = next(node for node in nodes if node not in film.owners)
     minor = sorted((film.owners[0], fallback))
     major = [node for node in nodes if node not in minor]
-    caption = "The network splits in two. At first, the nodes disagree about the sides."
+    caption = "The network splits in two. The nodes need a moment to agree on the sides."
     film.run(caption, f"fault partition {','.join(minor)} --for 1d", screen="ring")
     stage.claim(
         "each side calls the other down",
