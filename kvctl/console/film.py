@@ -27,8 +27,8 @@ IDLE_S = 30.0
 CATCH_UP_S = 6.0
 """How long a shot waits for its screen to be up to date."""
 PIPE_SIZE = 100, 30
-ADVISED_KEYS = "traffic", "kill_marked", "lose_writes"
-"""The keys that empty panels suggest."""
+ADVISED_KEYS = "traffic", "kill_marked", "lose_writes", "go_play", "earlier_incidents"
+"""The keys that panels suggest."""
 
 
 class FilmConsole(Console):

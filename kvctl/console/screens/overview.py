@@ -240,19 +240,20 @@ class Overview(Page):
         past = [] if self._lists_past else [trouble for trouble in troubles if trouble.is_over]
         rows = [trouble for trouble in troubles if trouble not in past]
         listed = self.query_one("#troubles", KeyTable)
-        if past:
+        list_key, play_key = map(self.board.key_for, ("earlier_incidents", "go_play"))
+        if past and list_key:
             what = counted(len(past), "earlier incident")
             why = "; ".join(f"{trouble.what}, {trouble.heals}" for trouble in past)
-            lists = f"{self.board.key_for('earlier_incidents')} lists"
+            lists = f"{list_key} lists"
             listed.set_empty(f"nothing is wrong now; {lists} {what}: {why}")
             if rows:
                 rows.append(
                     Trouble(key=PAST, level=NOTE, what=what, why=why, heals=f"over; {lists} them")
                 )
-        elif self.board.state.readonly:
+        elif self.board.state.readonly or not play_key:
             listed.set_empty("nothing is wrong")
         else:
-            listed.set_empty(f"nothing is wrong · {self.board.key_for('go_play')} {PLAY}")
+            listed.set_empty(f"nothing is wrong · {play_key} {PLAY}")
         listed.show([TROUBLE_FIELDS.row(trouble.key, trouble) for trouble in rows])
         title = EARLIER if rows and all(trouble.is_over for trouble in troubles) else WRONG
         if listed.border_title != title:
