@@ -201,14 +201,6 @@ PUT = [
     Row("put p:8 v --ttl 0s", 9, silent),
     Row(("put", b"p:\xff", b"\xfe"), 0),
     Row(("put", "p:9", "v" * 9_997), 0),
-    Row(("put", "p:9", "v" * 9_998), 9, silent, says("10001", "10000")),
-    Row(
-        "put p:10 - -o json",
-        9,
-        silent,
-        error("Invalid", 9, applied="no", acked=0),
-        stdin=b"v" * 20_000,
-    ),
     Row(("put", "", "v"), 9, silent),
     Row(("put", "k" * 1025, "v"), 9, silent),
     Row(
@@ -248,6 +240,17 @@ PUT = [
     Row("delete s:2 --mode strong", 0),
     Row("get s:3 --mode strong", 5, silent),
 ]
+TOO_LARGE = [
+    Row(("put", "p:9", "v" * 9_998), 9, silent, says("10001", "10000")),
+    Row(
+        "put p:10 - -o json",
+        9,
+        silent,
+        error("Invalid", 9, applied="no", acked=0),
+        stdin=b"v" * 20_000,
+    ),
+]
+"""After these `check` warns, so they are not among `ROWS`, which share a cluster."""
 SCAN = [
     Row("scan list: --limit 3", 0, prints(b"list:00\tv0\nlist:01\tv1\nlist:02\tv2\n")),
     Row("scan list:", 0, lambda ran: ran.out.count(b"\n") == 12),

@@ -22,7 +22,7 @@ import pytest
 
 from kvctl import Client, cli
 from tests.conftest import Kvctl, Ran, eventually
-from tests.harness.kvctl.contract import ROWS, Row, arguments, words
+from tests.harness.kvctl.contract import ROWS, TOO_LARGE, Row, arguments, words
 from tests.harness.kvctl.contract_keys import KEY_ROWS
 
 
@@ -93,6 +93,14 @@ def test_the_command_line_does_as_the_contract_says(
     assert row.out(ran), told
     assert row.err(ran), told
     assert b"Traceback" not in ran.err, told
+
+
+def test_a_value_that_is_too_large_is_refused_and_check_warns_of_it(kvctl: Kvctl) -> None:
+    kvctl.up(1, "-q", "16")
+    for row in TOO_LARGE:
+        ran = kvctl(*arguments(row, {}), stdin=row.stdin)
+        assert (ran.code, row.out(ran), row.err(ran)) == (row.code, True, True), ran
+    assert kvctl("check").code == 10
 
 
 def test_an_export_imports_into_another_cluster_as_it_was(
