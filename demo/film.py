@@ -49,9 +49,11 @@ class ConsoleClosed(Exception):
 class Film:
     """A stage, and the console that shows it."""
 
-    def __init__(self, stage: Stage, client: Client) -> None:
+    client: Client
+    """Each scene gets a new one."""
+
+    def __init__(self, stage: Stage) -> None:
         self.stage = stage
-        self.client = client
         self.scene = ""
         self.is_watched = False
         self.written: dict[bytes, bytes] = {}
@@ -176,7 +178,7 @@ def siblings(film: Film) -> None:
     caption = f"Ann adds eggs. Her side has only one owner of the cart, so {fallback} stands in."
     film.play(caption, "write('Ann')", "● milk,eggs")
     film.play("Bob adds tea on his side. He cannot see Ann's eggs.", "write('Bob')", "● milk,tea")
-    caption = "Now the network heals, and the hints go to the owners."
+    caption = "Now the network heals. Hints and repair bring both writes to all owners."
     film.run(caption, "fault heal --all", screen="play")
     film.reaches(conditions.converged)
     stage.claim(
@@ -245,7 +247,7 @@ def large_repair(film: Film) -> None:
     """A node lacks keys in all its partitions, and repair brings them at its usual speed."""
     stage, client, node = film.stage, film.client, merkle.NODE
     caption = (
-        f"Now {node} loses {MANY_LOST_KEYS:,} new keys. Differences show once the writes stop."
+        f"Now {node} loses {MANY_LOST_KEYS:,} new keys. Soon its partitions show as differing (×)."
     )
     lost = film.run(caption, f"fault lose-writes {node} --keys {MANY_LOST_KEYS}")["lost"]
     caption = "Merkle repair turns the partitions that differ (×) into equal ones (■)."
@@ -271,13 +273,14 @@ SCENES = {
 
 def run() -> int:
     """Play all scenes, and keep the cluster until the console closes. Returns 1 if a claim failed."""
-    with Stage(flags=CLUSTER, witnessed=False) as stage, stage.client() as client:
-        film = Film(stage, client)
+    with Stage(flags=CLUSTER, witnessed=False) as stage:
+        film = Film(stage)
         with suppress(ConsoleClosed):
             for number, (title, scene) in enumerate(SCENES.items(), 1):
                 film.scene = f"{number}/{len(SCENES)} {title}"
                 stage.title(film.scene)
-                scene(film)
+                with stage.client() as film.client:  # an older one may not know the new node
+                    scene(film)
             stage.title("The end")
             stage.say(stage.score)
             stage.say("Next: kvctl up, then kvctl dashboard. kvctl demo lists more demos.")

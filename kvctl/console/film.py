@@ -27,7 +27,7 @@ IDLE_S = 30.0
 CATCH_UP_S = 6.0
 """How long a shot waits for its screen to be up to date."""
 PIPE_SIZE = 100, 30
-ADVISED_KEYS = "traffic", "kill_marked", "lose_writes", "go_play", "earlier_incidents"
+ADVISED_KEYS = "traffic", "kill_marked", "lose_writes", "go_play"
 """The keys that panels suggest."""
 
 
@@ -182,7 +182,9 @@ class FilmConsole(Console):
                 bar.show_only(keys if is_watching else ())
 
     def key_for(self, key_id: str) -> str:
-        """No key is suggested that the film would ignore."""
+        """No key is suggested that the film would ignore. The diagnosis waits for the viewer."""
+        if key_id == "earlier_incidents" and not (self.has_controls and self._closes_at is None):
+            return ""
         return "" if key_id in ADVISED_KEYS and not self.has_controls else super().key_for(key_id)
 
     def traffic_line(self, *, invite: bool) -> Line:

@@ -31,7 +31,9 @@ LEVELS = (INFO, WARNING, ERROR)
 SAME_MS = 5_000
 """Equal events within this time are one fact: by then every node has noticed it."""
 REPAIR_MS = 60_000
-"""Repairs with one node are one fact while no longer pause than this is between two of them."""
+"""Repairs with one node are one fact while no longer pause than this, and no new fault, is between
+two of them.
+"""
 LIVENESS, AWAY, BACK = "liveness", "cannot be reached", "can be reached again"
 LINKS = (AWAY, BACK)
 STATES = {
@@ -49,7 +51,7 @@ STATES = {
 """The events in which a node reports the state of another one."""
 SUMMARIES = {
     declared.REPAIR_ABORTED: "repair with {node} aborted: {reason}",
-    declared.HINTS_DELIVERED: "all hints for {node} are delivered",
+    declared.HINTS_DELIVERED: "hints for {node} were delivered",
 }
 """One line for events that differ only in their figures. While a node is out of reach, there may be
 hundreds of them.
@@ -158,6 +160,8 @@ def happenings(events: Iterable[Event]) -> list[Happening]:
     for event in sorted(events, key=lambda e: (e.wall_ms, e.node, e.number)):
         one = happening(event)
         (fact,) = one.facts
+        if type_of(event) is declared.FAULT_STARTED:  # else its repairs would be dated before it
+            last = {known: at for known, at in last.items() if at not in repairs}
         at = last.get(fact)
         if at is not None and _is_same(found[at], one):
             told_by = tuple(sorted({*found[at].told_by, event.node}))

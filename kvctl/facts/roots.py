@@ -12,6 +12,7 @@ Owners report at slightly different moments, so unequal roots alone prove nothin
     unequal, and a node knows of the difference                 differing
     unequal for `SETTLE_MS`, and hints wait for an owner        differing
     two unequal ones have not changed for `SETTLE_MS`           differing
+    unequal for `SETTLE_MS`, and one is the last common root    differing
     unequal otherwise: writes are under way                     as it was; unknown after `VALID_MS`
 
 A root does not say who has more. An owner of a differing partition is known to lack writes if its root
@@ -142,6 +143,8 @@ class RootComparison:
         merged = next((root for root, count in sources.items() if count > 1), last.merged)
         self._mismatches[partition] = Mismatch(last.since_ms, first_seen, merged)
         settled = {root for (_, root), at_ms in first_seen.items() if now_ms - at_ms >= SETTLE_MS}
+        if self._shared.get(partition) in settled:  # its owner has got none of the writes since
+            return True
         return len(settled) > 1 or (is_owed and now_ms - last.since_ms >= SETTLE_MS)
 
     def _follow(self, ring: Ring) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.client.blocking import Client
 from kvctl.console.app import Console
@@ -67,13 +68,34 @@ async def test_the_console_says_why_a_partition_differs_and_when_that_ends() -> 
     nodes = noted(12_000)
     app = Console(Still(nodes.view), runner=Noted(), asker=nodes)
     async with app.run_test(size=(80, 24)) as pilot:
-        assert "replicas differ" in screen_text(app)
+        assert "replicas may differ" in screen_text(app)
         assert "n1 compares them in 12s" in screen_text(app)
         for keys in (("enter",), ("escape", "2", "enter")):
             await pilot.press(*keys)
             words = " ".join(screen_text(app).replace("│", " ").split())
             assert f"why {WHY} ends n1 compares them in 12s" in words
         assert "Partition 0" in words
+
+
+@pytest.mark.parametrize(
+    ("nodes", "states", "said", "unsaid"),
+    [
+        (noted(0), "x=", "replicas differ", "nothing is wrong"),
+        (noted(0), "==", "equal, but not yet confirmed", "differs"),
+        (noted(0, paused=True), "x=", "when you resume it", "overdue"),
+        (Differing(), "x=", "no node has reported that yet", "nothing is wrong"),
+    ],
+)
+@awaited
+async def test_the_troubles_agree_with_the_map(
+    nodes: Differing, states: str, said: str, unsaid: str
+) -> None:
+    """The console may compare the roots sooner than the nodes do."""
+    states = states.ljust(nodes.view.ring.q, "=")
+    view = replace(nodes.view, sample=replace(nodes.view.sample, partition_states=states))
+    app = Console(Still(view), runner=Noted(), asker=nodes)
+    async with app.run_test(size=(120, 36)):
+        assert said in screen_text(app) and unsaid not in screen_text(app)
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.console.model.progress import convergence_after
-from kvctl.console.model.view import advance
+from kvctl.console.model.repairend import repair_end
+from kvctl.console.model.view import Point, advance
 from kvctl.console.text import healing
 from kvctl.console.widgets.tones import line_width, text_of
 from kvctl.facts.handoff import RESULT_MS, Handoff, handoffs_after
@@ -23,7 +24,7 @@ from kvnode.core.values.hashtree import NOTHING
 from kvnode.protocol.events import CONSOLE_NEW_CLUSTER, type_of
 from kvnode.protocol.orders import HELD_MS, REPAIR_THROTTLE
 from kvnode.protocol.reports import HintsFor, RootHash
-from tests.harness.kvctl.pilot import CALM, DRAINING, view_of
+from tests.harness.kvctl.pilot import CALM, DRAINING, KILLED, view_of
 from tests.harness.kvctl.reports import report
 from tests.harness.kvctl.samples import RING, look
 
@@ -54,6 +55,8 @@ def states_of(polls, every_ms=1_000, *, owed=False, new_owners_at=None):
     [
         pytest.param("aaa bba bba bbb", {}, "==x=", id="a lost write"),
         pytest.param("aaa baa bcc ddc ddd", {}, "=====", id="writes under way"),
+        pytest.param("aaa bba cca dda", {}, "==xx", id="one owner loses a stream of writes"),
+        pytest.param("aaa bba cbb ccc", {}, "====", id="one owner is a write behind"),
         pytest.param("aaa bba bba bbb", {"every_ms": 50}, "====", id="polls in quick succession"),
         pytest.param("aaa aa- bba bbb", {}, "=??=", id="a silent owner"),
         pytest.param("bba bba ccd eef", {}, "?xxx", id="writes over a difference"),
@@ -123,6 +126,7 @@ def test_a_partition_that_needs_two_exchanges_shows_the_first_one(polls, stale):
         pytest.param("xxxx xxxx", 0, None, id="not begun"),
         pytest.param("xxxx xx??", 0, None, id="an owner falls silent"),
         pytest.param("xx== =xxx", 0, None, id="it grows"),
+        pytest.param("xxx= =xxx x=xx x==x", 0, 2_000, id="the time of writes does not count"),
         pytest.param("xxxx xxx= xxx= xxx= xx==", 4, 2_000, id="after a pause"),
     ],
 )
@@ -136,6 +140,24 @@ def test_under_a_throttle_the_queue_of_the_lacking_node_gives_the_time():
     polls = "xxxxxxxx =xxxxx=x ==xxxx=="
     assert repair_after(polls).left_ms == 2_000
     assert repair_after(polls, counters={HELD_MS + REPAIR_THROTTLE.name: 500}).left_ms == 4_000
+
+
+@pytest.mark.parametrize(
+    ("counts", "end"),
+    [((400, 400, 396), "time unknown yet"), ((400, 400, 396, 297), "about 3s left")],
+)
+def test_the_speed_of_hints_is_taken_from_whole_intervals(counts, end):
+    points = tuple(Point(at_ms=at * 1_000, hints=hints) for at, hints in enumerate(counts))
+    view = view_of(KILLED)
+    view = replace(view, points=points, convergence=None)
+    assert repair_end(view) == end
+
+
+def test_a_delivery_that_has_ended_says_when():
+    view = view_of(CALM)
+    done = Handoff(owner="n2", delivered=3, total=3, ended_ms=view.at_ms - 28_000)
+    (line,) = healing.handoff_lines(replace(view, handoffs=(done,)), 48, 1, ())
+    assert "".join(map(text_of, line)).endswith(" 3 of 3 delivered, 28s ago")
 
 
 def repair_after(polls, blocked=0, **fields):

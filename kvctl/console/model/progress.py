@@ -83,8 +83,11 @@ class Convergence(Struct, frozen=True, kw_only=True):
             if now.at_ms - then.at_ms >= SPEED_MS and now.done - then.done >= SPEED_COPIES
         ]
         recent = self.backlogs[max(starts, default=0) :]
-        if now.left >= max(each.left for each in recent):
+        most = max(each.left for each in recent)
+        if now.left >= most:
             return None
+        # Until the backlog was greatest, writes have made new work and held the repair back.
+        recent = recent[max(place for place, each in enumerate(recent) if each.left == most) :]
         done = now.done - recent[0].done
         left_ms = now.left * (now.at_ms - recent[0].at_ms) // done
         if self.is_throttled:

@@ -39,8 +39,10 @@ def repair_end(view: ClusterView) -> str:
     by_roots = view.convergence.left_ms if view.convergence else None
     estimates = [left_ms for left_ms in (by_roots, _hints_left_ms(view)) if left_ms is not None]
     if estimates:
-        return f"about {span(max(1_000, min(estimates) + 500))} left"
-    return "paused" if view.is_repair_paused else "time unknown yet"
+        left = f"about {span(max(1_000, min(estimates) + 999))} left"
+        return f"{left}, by hints" if view.is_repair_paused and view.hints else left
+    is_delivering = any(held.hints.reachable for held in view.hints)
+    return "paused" if view.is_repair_paused and not is_delivering else "time unknown yet"
 
 
 def _awaited(view: ClusterView) -> set[NodeId]:
@@ -59,6 +61,10 @@ def _hints_left_ms(view: ClusterView) -> int | None:
     if not owed or not owed.issuperset((*outliers.lacking, *outliers.differing)):
         return None
     counts = [(point.hints or 0, point.at_ms) for point in view.points[-RATE_POINTS:]]
-    most, then_ms = max(counts)
+    # The delivery began at some time after the peak, so its speed shows only from the next sample on.
+    after_peak = counts[counts.index(max(counts)) + 1 :]
+    if not after_peak:
+        return None
+    most, then_ms = after_peak[0]
     left, now_ms = counts[-1]
     return left * (now_ms - then_ms) // (most - left) if most > left else None

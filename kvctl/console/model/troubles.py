@@ -24,7 +24,7 @@ from kvctl.facts.differences import known
 from kvctl.facts.health import DOWN, SUSPECT, Held, span
 from kvctl.facts.ordernotes import order_notes
 from kvctl.facts.quorums import Quorums, side_text
-from kvctl.facts.roots import DIFFERING
+from kvctl.facts.roots import DIFFERING, EQUAL
 from kvctl.facts.rules import FAIL, OK, Finding, findings
 from kvctl.output import natural_key
 from kvctl.render.faults import Listed
@@ -168,8 +168,17 @@ def _rows_of(finding: Finding, view: ClusterView, now_ms: int) -> list[Trouble]:
         rows += _hints(view)
     elif finding.rule == "needs repair" and (first := next(known(_current_reports(view)), None)):
         finding, heals = replace(finding, detail=first.text), first.ends
-        if DIFFERING in view.partition_states and not view.is_repair_paused:
+        states = set(view.partition_states)
+        if states == {EQUAL}:
+            what = "equal, but not yet confirmed"
+            why = f"the owners of partition {first.partition} have yet to compare their roots again"
+            finding = replace(finding, detail=why)
+        elif DIFFERING not in states:
+            what = "replicas may differ"
+        elif not view.is_repair_paused:
             heals = repair_end(view)
+    elif finding.rule == "repair age" and finding.state != FAIL and view.is_repair_paused:
+        what, heals = "repair is paused", "when you resume it"
     if not rows:
         rows = [
             Trouble(
@@ -384,21 +393,22 @@ def _hints(view: ClusterView) -> Iterator[Trouble]:
         holders = ", ".join(held.holder for held in stored)
         names = f"{len(group)} nodes" if together else group[0]
         oldest = f"the oldest is {span(max(held.age_ms for held in stored))} old"
+        has_begun = any(each.delivered for each in view.handoffs if each.owner in group)
         yield Trouble(
             key="hints" if together else f"hints {group[0]}",
             level=DEGRADED,
             what=f"{count:,} hint{'' if count == 1 else 's'} for {names}",
             why=oldest if together else f"stored on {holders}; {oldest}",
-            heals=_delivery("" if together else group[0], stored, count),
+            heals=_delivery("" if together else group[0], stored, count, has_begun=has_begun),
             command=("hints", "deliver", *(() if together else group)),
         )
 
 
-def _delivery(owner: str, stored: list[Held], count: int) -> str:
+def _delivery(owner: str, stored: list[Held], count: int, *, has_begun: bool) -> str:
     """Say when hints are delivered. `owner` is empty if there are several."""
     rate = sum(held.hints.per_s for held in stored)
     if rate > 0:
         return f"in {span(ceil(count / rate) * 1000)}, at {rate:,.0f}/s"
     if any(held.hints.reachable for held in stored):
-        return "delivery starts soon"
+        return "delivery has begun" if has_begun else "delivery is starting"
     return f"when {owner} can be reached" if owner else "when reachable"

@@ -42,6 +42,7 @@ from kvctl.console.widgets.plot import Plot, Series, picture_of
 from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.tones import Cached, Cell, Line, clean
 from kvctl.facts.health import DOWN
+from kvctl.facts.roots import DIFFERING
 from kvctl.output import natural_key, show
 from kvctl.render.fields import TableField, TableFields
 from kvctl.render.merkle import counted
@@ -236,12 +237,16 @@ class Overview(Page):
 
     def _show_troubles(self, troubles: list[Trouble], room: int) -> int:
         """List the troubles, those that have ended in one line. Returns the lines that they take."""
+        list_key, play_key = map(self.board.key_for, ("earlier_incidents", "go_play"))
+        if not list_key:  # findings of the diagnosis say little without their evidence
+            troubles = [trouble for trouble in troubles if trouble.finding is None]
         self._commands = {trouble.key: trouble.command for trouble in troubles}
         past = [] if self._lists_past else [trouble for trouble in troubles if trouble.is_over]
         rows = [trouble for trouble in troubles if trouble not in past]
         listed = self.query_one("#troubles", KeyTable)
-        list_key, play_key = map(self.board.key_for, ("earlier_incidents", "go_play"))
-        if past and list_key:
+        if not rows and DIFFERING in self.board.view.partition_states:
+            listed.set_empty("some partitions differ, but no node has reported that yet")
+        elif past:
             what = counted(len(past), "earlier incident")
             why = "; ".join(f"{trouble.what}, {trouble.heals}" for trouble in past)
             lists = f"{list_key} lists"

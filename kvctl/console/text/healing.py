@@ -64,16 +64,16 @@ def handoff_lines(view: ClusterView, width: int, height: int, advice: Line) -> l
     if len(shown) <= height:
         names = [cut_middle(show(handoff.owner), NAME_CELLS_MAX) for handoff in shown]
         return [
-            _progress(fit(name, widest(names)), [handoff], width)
+            _progress(fit(name, widest(names)), [handoff], width, view.at_ms)
             for name, handoff in zip(names, shown, strict=True)
         ]
-    together = _progress(f"{len(handoffs)} nodes", handoffs, width)
+    together = _progress(f"{len(handoffs)} nodes", handoffs, width, view.at_ms)
     if not active or (height == 1 and any(handoff.reachable for handoff in active)):
         return [together]
     return [*_counts(active, width, height), together][:height]
 
 
-def _progress(name: str, handoffs: Sequence[Handoff], width: int) -> Line:
+def _progress(name: str, handoffs: Sequence[Handoff], width: int, now_ms: int) -> Line:
     waiting = sum(handoff.waiting for handoff in handoffs)
     unknown = sum(handoff.unknown for handoff in handoffs)
     delivered = sum(handoff.delivered for handoff in handoffs)
@@ -94,6 +94,9 @@ def _progress(name: str, handoffs: Sequence[Handoff], width: int) -> Line:
     room = width - line_width(head)
     rest = (",", *left) if left else ()
     forms = [(done, *rest), ((f" {count(delivered)} delivered", "good"), *rest), left or (done,)]
+    ends = [handoff.ended_ms for handoff in handoffs if handoff.ended_ms is not None]
+    if ends and not left:
+        forms.insert(0, (done, (f", {span(max(0, now_ms - max(ends)))} ago", "dim")))
     text = first_fitting(forms, room - BAR_CELLS_MIN)
     cells = max(0, min(room - line_width(text), width // 3, BAR_CELLS_MAX))
     full = cells * delivered // max(1, total)

@@ -108,6 +108,18 @@ def test_what_a_wiped_disk_gets_back_is_one_line() -> None:
     assert happenings(events[:1])[0].text == events[0].text
 
 
+def test_repairs_after_a_new_fault_get_a_line_of_their_own() -> None:
+    """Else they would be dated before their cause."""
+    repaired = "partition 7 with n5: 2 of 9 keys compared differed, 90 bytes sent"
+    fault = FAULT_STARTED(id="x1", fault="lose-writes", seconds=30).text
+    events = [
+        told("n1", "repair", repaired),
+        told("n5", "fault", fault, 1_000),
+        told("n1", "repair", repaired, 2_000),
+    ]
+    assert [one.at_ms - AT for one in happenings(events)] == [0, 1_000, 2_000]
+
+
 def test_what_an_operator_did_is_told_of_the_node() -> None:
     """As a warning, until the node is started again."""
     facts = happenings(
