@@ -56,10 +56,10 @@ class Ports:
     __slots__ = (
         "_asked", "_chunks", "_counted_at", "_crowded", "_dismissed", "_failed_accepts", "_inputs",
         "_listened_at", "_lone", "_lone_messages", "_memory", "_now", "_number", "_overdue",
-        "_read_ahead_room", "_resting", "_resumed", "_rid", "_rng", "_selected", "_selected_at",
-        "_shares_from", "_sockets", "_stopping", "_tell", "_unaccepted", "_unread", "_unwatched", "_wall",
-        "_withheld", "buffered", "bugs", "clients", "counts", "largest_pair_bytes", "oversized",
-        "paged_keys", "ports", "usage_of", "warnings",
+        "_read_ahead_room", "_recovers_until", "_resting", "_resumed", "_rid", "_rng", "_selected",
+        "_selected_at", "_shares_from", "_sockets", "_stopping", "_tell", "_unaccepted", "_unread",
+        "_unwatched", "_wall", "_withheld", "buffered", "bugs", "clients", "counts", "largest_pair_bytes",
+        "oversized", "paged_keys", "ports", "usage_of", "warnings",
     )  # fmt: skip
 
     def __init__(self, sockets: Sockets, rng: Random, tell: Tell) -> None:
@@ -126,6 +126,8 @@ class Ports:
         self._overdue = OverdueInput(sockets, self._withhold)
         self._read_ahead_room = config.PIPELINE_BYTES_MAX
         """While `kept_bytes` are more, nothing is read ahead."""
+        self._recovers_until: Millis = 0
+        """After a stall: until when only `PIPELINE_BYTES_MAX` limits that."""
         self._memory: MemoryBudget | None = None
         self._inputs: InputMemory | None = None
 
@@ -284,6 +286,7 @@ class Ports:
         since, self._listened_at, self._now = self._listened_at, now, now
         if since < 0:
             return  # its first turn
+        self._recovers_until = now + config.ABANDONED_WRITE_MS
         asked, self._asked = self._asked, []
         for name, messages in reversed(asked):
             if (client := self.clients.get(name)) is None:
@@ -314,6 +317,8 @@ class Ports:
 
     def _release_withheld(self, now: Millis) -> None:
         """Let the clients go on that have stopped sending, or have had their time for that."""
+        # After a stall all connections are overdue at once, and those of clients that have left free theirs.
+        room = config.PIPELINE_BYTES_MAX if now < self._recovers_until else self._read_ahead_room
         for client, until in list(self._withheld.items()):
             if not until:  # its socket may not have been read for a while
                 self._withheld[client] = now + config.BARRIER_MS_MAX
@@ -321,7 +326,7 @@ class Ports:
             connection = client.desk.connection
             has_unread = bool(self._sockets.unread_bytes(client))
             is_quiet = not has_unread and now >= client.heard_at + config.BARRIER_QUIET_MS
-            may_read_ahead = client.overdue_bytes and self.kept_bytes < self._read_ahead_room
+            may_read_ahead = client.overdue_bytes and self.kept_bytes < room
             if may_read_ahead and has_unread:
                 continue
             if not is_quiet and now < until and (connection.barrier or may_read_ahead):

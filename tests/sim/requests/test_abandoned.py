@@ -107,7 +107,23 @@ def test_a_close_is_found_behind_more_bytes_than_a_socket_holds(world):
     assert value(world) == b"first"
 
 
-def test_without_room_to_read_ahead_the_close_is_still_found_before_a_large_write(world):
+def test_after_a_stall_the_closes_of_many_long_pipelines_are_all_found(world):
+    """Together they are larger than the room that there is for reading ahead at other times."""
+    wires = [connected(world) for _ in range(4)]
+
+    def clients():
+        for wire in wires:
+            wire.send([(b"SET", b"k", bytes(5_000))] * 400, lambda _: None)
+            wire.leave()
+
+    stall(world, LONG_MS, clients)
+    assert value(world) == b"first"
+
+
+def test_without_room_to_read_ahead_the_close_is_still_found_before_a_large_write(
+    world, monkeypatch
+):
+    monkeypatch.setattr(config, "ABANDONED_WRITE_MS", 0)  # a stall gives no further room
     world.node("n1").door.ports._read_ahead_room = 0
     wire = connected(world)
 
