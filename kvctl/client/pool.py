@@ -21,6 +21,7 @@ from weakref import WeakSet
 
 import zmq
 
+from kvctl.client.clocks import monotonic
 from kvctl.client.errors import KvError, Misused, Unavailable
 from kvctl.client.pump import Pump
 from kvnode.protocol import causes
@@ -70,6 +71,9 @@ class Pool:
     """The pumps of one client. All write as one author, so that each write covers the earlier ones
     of the same key, whichever thread made them.
     """
+
+    clock = staticmethod(monotonic)
+    """The clock of its sessions, by which the deadlines of calls go."""
 
     def __init__(
         self,

@@ -43,6 +43,9 @@ TURN_S = 0.005
 class AsyncPool:
     """A pump for the event loop on which it was opened."""
 
+    clock = staticmethod(monotonic)
+    """The clock of its session, by which the deadlines of calls go."""
+
     def __init__(
         self,
         addresses: tuple[str, ...],

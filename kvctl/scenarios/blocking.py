@@ -15,6 +15,7 @@ from kvctl.client.call import Call
 from kvctl.client.errors import NoEndpoint
 from kvctl.client.pool import Pool
 from kvctl.scenarios.sessions import SimPump
+from kvnode.protocol.ring import Ring
 from kvnode.sim.world.world import World
 
 TIMEOUT_S = 2.0
@@ -23,6 +24,16 @@ STEP_S = 0.001
 
 class WaitingPump(SimPump):
     """A pump that its caller turns, and the pool that has only this one."""
+
+    @property
+    def ring(self) -> Ring:
+        """The ring of a pump that is connected."""
+        assert self.session.ring is not None
+        return self.session.ring
+
+    def clock(self) -> float:
+        """The simulated time in seconds."""
+        return self._clock()
 
     @contextmanager
     def take(self, within_s: float) -> Iterator[WaitingPump]:

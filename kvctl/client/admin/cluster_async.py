@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 from kvctl.client import requests
 from kvctl.client.call import Budget, Call, Outcome
-from kvctl.client.clocks import monotonic
 from kvctl.client.errors import Conflict, KvError, Refused
 from kvctl.client.pool_async import AsyncPool
 from kvctl.client.pump import POLL_MS
@@ -80,7 +79,7 @@ class AsyncAdmin:
         `nodes` names the members, all by default. `outside` are nodes that are not members.
         """
         wanted = None if nodes is None else set(nodes)
-        deadline = monotonic() + timeout
+        deadline = self._pool.clock() + timeout
         async with self._pool.take(timeout) as pump:
             session = pump.session
             calls = {
@@ -99,12 +98,12 @@ class AsyncAdmin:
         A request to such a member can carry a deadline by the member's own clock.
         """
         wanted = set(nodes)
-        deadline = monotonic() + timeout
+        deadline = self._pool.clock() + timeout
         async with self._pool.take(timeout) as pump:
             session = pump.session
             members = [member for member in pump.ring.members if member.id in wanted]
             while unknown := [m.address for m in members if not session.knows_time(m.address)]:
-                if monotonic() > deadline:
+                if self._pool.clock() > deadline:
                     break
                 for address in unknown:
                     session.ask_time(address)
@@ -271,7 +270,7 @@ class AsyncAdmin:
         seconds, grace, ms = self._times if timeout is None else requests.times_of(timeout)
         async with self._pool.take(seconds) as pump:
             ask = make(pump.session.next_rid(), ms)
-            call = Call(ask, monotonic() + seconds, grace=grace)
+            call = Call(ask, self._pool.clock() + seconds, grace=grace)
             pump.session.start(call)
             await pump.finish((call,))
         if isinstance(call.outcome, KvError):
