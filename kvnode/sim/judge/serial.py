@@ -11,11 +11,11 @@ in every order. If a history only appends, its last read gives the order of the 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from contextlib import suppress
 
 from kvnode.sim.judge.history import Fate
-from kvnode.sim.judge.redis import SECOND
+from kvnode.sim.judge.redis import NO_NUMBER, SECOND
 from kvnode.sim.judge.search import FOREVER, STEPS_MAX, Interval, Model, Search, TooMuch
 from kvnode.sim.judge.transactions import READS, Store, Transaction, expired, is_number, replay
 
@@ -31,10 +31,11 @@ def unserializable(history: Sequence[Transaction], most: int = STEPS_MAX) -> Tra
     """
     history = [transaction for transaction in history if transaction.possible]
     model = RedisModel(history)
-    required = {transaction.requires for transaction in history}
-    likely = [t for t in history if t in required or not model.is_unread_append(t)]
-    evident = [t for t in history if t in required or t.fate is Fate.OK or model.is_read(t)]
+    answered = _selected(history, lambda t: t.fate is Fate.OK)
+    evident = _selected(history, lambda t: t.fate is Fate.OK or model.is_read(t))
+    likely = _selected(history, lambda t: not model.is_unread_append(t))
     for some, within, steps in (
+        (answered, FOREVER, most // 100),
         (evident, FOREVER, most // 100),
         (likely, LIKELY_WITHIN, most // 20),
         (history, LIKELY_WITHIN, most // 5),
@@ -44,6 +45,19 @@ def unserializable(history: Sequence[Transaction], most: int = STEPS_MAX) -> Tra
             if Search(model.intervals(some, within), model, steps).unexplained() is None:
                 return None
     return Search(model.intervals(history, FOREVER), model, most).unexplained()
+
+
+def _selected(
+    history: Sequence[Transaction], is_wanted: Callable[[Transaction], bool]
+) -> list[Transaction]:
+    """The wanted transactions, and those that they require."""
+    selected: set[Transaction] = set()
+    each: Transaction | None
+    for each in filter(is_wanted, history):
+        while each is not None and each not in selected:
+            selected.add(each)
+            each = each.requires
+    return [transaction for transaction in history if transaction in selected]
 
 
 class RedisModel(Model[Transaction, Store]):
@@ -62,7 +76,7 @@ class RedisModel(Model[Transaction, Store]):
             for t in history
         }
         for transaction, interval in intervals.items():
-            interval.writes = transaction.writes
+            interval.writes = transaction.writes and not _has_changed_nothing(transaction)
             if transaction.requires:
                 interval.requires = intervals[transaction.requires]
             if not interval.answered and transaction.lingers:
@@ -111,6 +125,16 @@ class RedisModel(Model[Transaction, Store]):
             else:
                 commands.append((name, key, *args))
         return tuple(commands), tuple(transaction.watched.items()), transaction.ends
+
+
+def _has_changed_nothing(transaction: Transaction) -> bool:
+    """Whether the value of its key has stopped each of its writes. It then takes its place as a read."""
+    if not isinstance(transaction.told, list) or len(transaction.told) != len(transaction.commands):
+        return False
+    return all(
+        words[0] in READS or reply == NO_NUMBER or (words[3:4] == (b"NX",) and reply is None)
+        for words, reply in zip(transaction.commands, transaction.told, strict=True)
+    )
 
 
 def _final_values(history: Sequence[Transaction]) -> dict[bytes, bytes]:

@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvnode.sim.judge.history import Fate
-from kvnode.sim.judge.redis import NO_REPLY, ErrorReply
+from kvnode.sim.judge.redis import NO_NUMBER, NO_REPLY, ErrorReply
 from kvnode.sim.judge.serial import unserializable
 from kvnode.sim.judge.transactions import NO_SUCH_KEY, Store, Transaction, execute, replay
 from kvnode.sim.workloads.transactions import judge_transactions
@@ -174,7 +174,7 @@ def serial_history(rng: Random, length: int = 12) -> list[Transaction]:
 
 
 def any_order(left: list[Transaction], store: Store) -> bool:
-    """Try every order of list-append transactions."""
+    """Try every order of transactions that have no packets and no times to live."""
     ends = [t.ended for t in left if t.fate is Fate.OK]
     for transaction in left if ends else ():
         after = replay(transaction, store) if transaction.invoked <= min(ends) else None
@@ -188,6 +188,43 @@ def test_long_lists_with_many_unknown_outcomes_take_few_steps() -> None:
     assert unserializable(history, most=200_000) is None
     history[150] = did("MGET a b", [[None, None]], 150, 151)
     assert unserializable(history, most=200_000) is not None
+
+
+@pytest.mark.parametrize("last", [b"1", b"2"])
+def test_unknown_writes_that_no_reply_needs_do_not_slow_the_search(last: bytes) -> None:
+    """Only the last read shows the order of the first two writes."""
+    history = [
+        did("SET a 1", [OK], 0, 10),
+        did("SET a 2", [OK], 0, 11),
+        *[did(f"SET other{n} {last.decode()}", UNSURE, 20, 21) for n in range(20)],
+        end(last, None),
+    ]
+    assert unserializable(history, most=10_000) is None
+
+
+@pytest.mark.parametrize(("line", "reply"), [("SET a 1 NX", None), ("INCR a", NO_NUMBER)])
+def test_writes_that_changed_nothing_are_not_tried_in_every_order(line: str, reply: Any) -> None:
+    stopped = [did(line, [reply], 2, 10) for _ in range(20)]
+    history = [did("SET a x", [OK], 0, 1), *stopped, end(b"y", None)]
+    assert unserializable(history, most=10_000) is history[-1]
+
+
+def test_the_checker_agrees_with_trying_every_order_of_writes_that_may_be_stopped() -> None:
+    lines = ("SET a 1 NX", "SET b x NX", "SET a x", "INCR a", "INCR b", "DEL a", "DEL b", "GET a")
+    verdicts = []
+    for seed in range(300):
+        rng, history = Random(seed), []
+        store: Store = {}
+        for moment in range(8):
+            some = ",".join(rng.choices(lines, k=rng.randint(1, 2)))
+            sent = did(some, None, moment - rng.randrange(3), moment + rng.randrange(3))
+            replies = [execute(words, store) for words in sent.commands]
+            history.append(replace(sent, told=replies if rng.randrange(6) else UNSURE))
+        place, at = rng.randrange(8), rng.randrange(8)
+        history[place] = replace(history[place], invoked=at, ended=at + 1)
+        verdicts.append(any_order([t for t in history if t.possible], {}))
+        assert verdicts[-1] == (unserializable(history) is None), seed
+    assert 30 < sum(verdicts) < 270
 
 
 def test_the_checker_agrees_with_trying_every_order() -> None:
