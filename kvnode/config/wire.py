@@ -68,6 +68,9 @@ STOP_PIPELINE_MS = 1_000
 STOP_VOTES_MS = 200
 """For how long it votes at least, for the last commands of peers that stop at the same moment."""
 
+STOP_NOTICES_MS = 4_000
+"""After so long it publishes no more and tells the members so, even if clients still wait for replies."""
+
 STOP_QUIET_MS, STOP_LINGER_MS = 100, 500
 """How long a client of a protocol port must have sent nothing before its socket is closed; and how much
 of `STOP_S_MAX` is left to ZeroMQ for its last frames."""

@@ -96,13 +96,17 @@ class Driver:
         self.node.membership.announce_stop()
         self._submitted_at_stop = self._submitted
 
-    def finish(self) -> bool:
-        """Once no client of a port is left: whether a stopping node may exit. Its last words to the members
-        take one more turn.
+    def finish(self, *, ports_drained: bool) -> bool:
+        """After each turn of a stopping node: whether it may exit. Its last words to the members take one
+        more turn.
+
+        ports_drained: no client of a protocol port is left.
         """
-        if self.drained:
+        stopping = self.node.admission.stopping
+        assert stopping is not None
+        if (ports_drained and self.drained) or stopping.runs_out_of_time:
             self.node.end_notices()
-        return self.drained
+        return ports_drained and self.drained
 
     @property
     def drained(self) -> bool:

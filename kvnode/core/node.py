@@ -522,7 +522,7 @@ class Node:
         return serving or any(mechanism.busy for mechanism in self._mechanisms.working)
 
     def end_notices(self) -> None:
-        """A stopping node has answered all its clients: tell the members that it publishes no more."""
+        """A stopping node is about to exit: tell the members that it publishes no more."""
         self._notifications.publisher.stop()
 
     @property

@@ -351,6 +351,5 @@ class Loop:
 
     def _finish(self) -> bool:
         """Whether all that was begun is answered, and no client is still reading a long reply."""
-        if self._doors is not None and not self._doors.drained:
-            return False
-        return self._driver.finish() and not self._transport.unread.timed
+        ports_drained = self._doors is None or self._doors.drained
+        return self._driver.finish(ports_drained=ports_drained) and not self._transport.unread.timed

@@ -39,6 +39,11 @@ class Stopping:
         local = self._local
         return bool(local.routes.others) and local.now < self._began + config.STOP_VOTES_MS
 
+    @property
+    def runs_out_of_time(self) -> bool:
+        """Whether the node may have to exit before it has answered all its clients."""
+        return self._local.now >= self._began + config.STOP_NOTICES_MS
+
     def takes(self, sender: Address, message: object) -> bool:
         """Refuse a message if it is a new request."""
         if type(message) is ForwardTransaction and sender in self._local.routes.known:

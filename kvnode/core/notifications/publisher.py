@@ -59,7 +59,7 @@ class Publisher:
         return self._local.me in routes.leaving and not routes.held
 
     def stop(self) -> None:
-        """The node stops, and has nothing under way."""
+        """The node is about to exit. While a message is under way, its exit has to be a gap."""
         if not (self.queue or self.staged):
             self._grants.stop()
 

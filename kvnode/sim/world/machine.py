@@ -208,7 +208,7 @@ class SimNode:
             self._stop_by = began + tenths(config.STOP_S_MAX * 1000)
             self._driver.stop(MARK)
             self.door.ports.stop()
-        return now >= self._stop_by or (self.door.ports.drained and self._driver.finish())
+        return now >= self._stop_by or self._driver.finish(ports_drained=self.door.ports.drained)
 
     def stop(self) -> None:
         """The end of a clean stop: what was written is committed and acknowledged, and nothing more."""

@@ -28,6 +28,37 @@ def test_a_subscriber_gets_every_message_through_a_rolling_restart(down_ms):
     assert subscriber.wire.open and subscriber.heard == [b"last", b"first"] * 3
 
 
+def test_a_stop_that_runs_out_of_time_sends_no_subscriber_away():
+    world = started()
+    subscriber = Client(world, "n1").subscribe()
+    world.disk("n3").commit = (tenths(60_000), tenths(60_000))
+    Client(world, "n3").send("SET k v")
+    world.run(50)
+    assert ask(world, "n3", "PUBLISH c last") == 1
+    began = world.now_ms
+    stop(world, "n3")
+    assert world.now_ms - began >= 1000 * config.STOP_S_MAX
+    world.disk("n3").commit = world.disk("n1").commit
+    world.restart("n3")
+    assert ask(world, "n3", "PUBLISH c first") == 1
+    world.run(3_000)
+    assert subscriber.wire.open and subscriber.heard == [b"last", b"first"]
+
+
+def test_a_stop_that_runs_out_of_time_in_a_transaction_that_publishes_is_a_gap():
+    world = started()
+    subscriber = Client(world, "n1").subscribe()
+    world.disk("n3").commit = (tenths(60_000), tenths(60_000))
+    world.node("n3").node._notifications.publisher.staged["unfinished"] = ()
+    Client(world, "n3").send("SET k v")
+    world.run(50)
+    stop(world, "n3")
+    world.disk("n3").commit = world.disk("n1").commit
+    world.restart("n3")
+    world.run(3_000)
+    assert not subscriber.wire.open
+
+
 def test_a_subscriber_that_comes_while_a_member_is_stopped_neither_waits_nor_is_sent_away():
     world = started()
     stop(world, "n3")
