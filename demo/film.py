@@ -198,7 +198,7 @@ def join(film: Film) -> None:
     stage, client = film.stage, film.client
     old_nodes = [member.id for member in client.admin.ring().members]
     before = {node: hints.owned(client, node, film.written) for node in old_nodes}
-    new = film.run("A sixth node starts, and asks to join.", "node add")["node"]
+    new = film.run("Now a sixth node starts. It will ask to join.", "node add")["node"]
     stage.must("cluster", "join", new)
     caption = f"The plan for its join: {new} takes some copies from each node."
     film.run(caption, "cluster plan", screen="plan")
@@ -228,7 +228,7 @@ def trees(film: Film) -> None:
     film.shot(caption, f"fault lose-writes {merkle.NODE}", leads=True, awaits="· paused")
     loss = merkle.lose_writes(stage, merkle.NODE)
     film.shot(caption, stage.last_command, awaits=" 1 differing", seconds=RESULT_S)
-    caption = "Repair resumes. Step by step: two replicas follow the hashes that differ."
+    caption = "Repair resumes. A replay shows two replicas following the hashes that differ."
     film.shot(caption, leads=True)
     hints.pause_repair(client, paused=False)
     trace = merkle.repairing_exchange(stage, client, loss)

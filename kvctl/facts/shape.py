@@ -186,7 +186,7 @@ def leave_space_problems(cluster: ClusterReport, node: NodeId, headrooms: int) -
 
 
 def share_text(ring: Ring, moving: Sequence[Transfer]) -> str:
-    """Which share of all copies these transfers move, and between whom: `1 copy in 6 moves, all to
+    """Which share of all copies these transfers move, and between whom: `1 in 6 copies moves, all to
     n6`. `ring` is the one that has their moves.
     """
     sent = [transfer for transfer in moving if transfer.taker is not None]
@@ -196,7 +196,7 @@ def share_text(ring: Ring, moving: Sequence[Transfer]) -> str:
     share = len(sent) / copies
     one_in = round(1 / share)
     if one_in > 1 and abs(one_in * share - 1) < ROUGHLY:
-        text = f"1 copy in {one_in} moves"
+        text = f"1 in {one_in} copies moves"
     else:
         text = f"{share:.0%} of the copies move"
     givers, takers = {t.giver for t in sent}, {t.taker for t in sent}

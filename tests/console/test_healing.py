@@ -144,7 +144,7 @@ def test_under_a_throttle_the_queue_of_the_lacking_node_gives_the_time():
 
 @pytest.mark.parametrize(
     ("counts", "end"),
-    [((400, 400, 396), "time unknown yet"), ((400, 400, 396, 297), "about 3s left")],
+    [((400, 400, 396), "no estimate yet"), ((400, 400, 396, 297), "about 3s left")],
 )
 def test_the_speed_of_hints_is_taken_from_whole_intervals(counts, end):
     points = tuple(Point(at_ms=at * 1_000, hints=hints) for at, hints in enumerate(counts))

@@ -58,7 +58,7 @@ async def test_a_plan_is_shown_asked_about_and_committed_by_its_id() -> None:
         await pilot.press("0")
         await settled(pilot)
         text = screen_text(app)
-        assert "staged: join n4  1 copy in 4 moves, all to n4" in text
+        assert "staged: join n4  1 in 4 copies moves, all to n4" in text
         assert "12 replicas move, about " in text
         assert "! n4 has little room" in text
         assert "kvctl cluster commit abc123" in text
@@ -132,7 +132,7 @@ def test_a_change_is_followed_from_its_first_ring_to_its_end() -> None:
     begun = after(seen(look(*map(report, (N1, N2, N3)))), moving, 12)
     half = after(begun, flipped(moving, [move.partition for move in moving.moves[:4]]), 6)
     assert re.match(
-        r"1 copy in 4 moves, all to n4 .* 50% at 2.0 KB/s, .* left, about \d+s", said(half)
+        r"1 in 4 copies moves, all to n4 .* 50% at 2.0 KB/s, .* left, about \d+s", said(half)
     )
     assert said(after(half, done_ring(moving), 0)) == "The last change ended 0s ago, after 8s."
     assert said(after(half, cancelled(half.ring), 0)) == ""

@@ -63,7 +63,7 @@ CONSOLE: list[Step] = [
     ("`H` `5`", [r"repaired \S+ ago[\s\S]*cart:1[\s\S]*\d+ hashes compared for about \d,\d{3} keys: 1 "]),
     ("`0` `:node add`", ["a new node is running", "n6 ▇▇"]),
     ("`:cluster throttle 200KB/s`", ["the limit for moves is 200KB/s"]),
-    ("`:cluster join n6`", [rf"1 copy in 6 moves, all to n6[\s\S]*{RING}[\s\S]*before .* after"]),
+    ("`:cluster join n6`", [rf"1 in 6 copies moves, all to n6[\s\S]*{RING}[\s\S]*before .* after"]),
     ("`C`", [r"Commit the plan \w+[\s\S]*Do it \(y\)"]),
     ("`y`", [r"\d+% at [\d.]+ .?B/s, .* left, about \w+ to go[\s\S]* now .* after", "change ended"]),
     ("`q`", ["ended with 0"]),

@@ -42,7 +42,7 @@ def repair_end(view: ClusterView) -> str:
         left = f"about {span(max(1_000, min(estimates) + 999))} left"
         return f"{left}, by hints" if view.is_repair_paused and view.hints else left
     is_delivering = any(held.hints.reachable for held in view.hints)
-    return "paused" if view.is_repair_paused and not is_delivering else "time unknown yet"
+    return "paused" if view.is_repair_paused and not is_delivering else "no estimate yet"
 
 
 def _awaited(view: ClusterView) -> set[NodeId]:

@@ -40,6 +40,7 @@ from kvnode.protocol.ring import majority, partition_of
 
 ANN, BOB = play.WRITER_TONES
 POLL_S = 1.0
+OLD_REPLICAS = "Replicas before the last request · asking them again …"
 STEPS_MAX = 50
 VERSIONS_FROM = 45
 """From this height on, the graph of the versions has room beside everything else."""
@@ -95,6 +96,8 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
         """The node of each writer that the user has moved."""
         self._marked = BOB
         self._under_way = 0
+        self._replicas_after: CartStep | None = None
+        """The last request that had ended when the replicas were asked. In a split they answer late."""
 
     def body(self) -> Iterable[Widget]:
         """The writers, their requests, the replicas, the ring and the versions, and what to try."""
@@ -106,9 +109,14 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
         yield Text(id="replicas", classes="frame")
         yield Text(id="recipes", classes="frame")
 
+    @property
+    def _last_step(self) -> CartStep | None:
+        return self.steps[-1] if self.steps else None
+
     def _fetch_replicas(self, client: Client) -> tuple[Cart, KeyDetails]:
-        cart = self.cart
+        cart, last = self.cart, self._last_step
         sides = tuple(explain_sides(client, cart.key, cart.db, fallbacks=True))
+        self._replicas_after = last
         explained = combined(sides)
         return cart, KeyDetails(
             explained=explained,
@@ -312,7 +320,8 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
             drawn = [r for r in why if r.topic in DRAWN or is_register(details.explained)]
             graph = [line for line in why_lines(drawn, versions.size.width) if line]
         stamps = "ballots" if self._mode == STRONG else CLOCKS
-        replicas.entitle(f"Replicas and {stamps}")
+        is_old = bool(self.steps) and self._last_step is not self._replicas_after
+        replicas.entitle(OLD_REPLICAS if is_old else f"Replicas and {stamps}")
         replicas.styles.height = (
             min(max(len(lines), len(self._owners)), self.size.height // 3)
             + replicas.styles.gutter.height

@@ -53,7 +53,7 @@ def test_a_plan_tells_moves_bytes_time_balance_and_margin() -> None:
         and data["problem"] is None
         and data["progress"] is None
     )
-    assert view.table.above[1] == "1 copy in 6 moves, all to n6"
+    assert view.table.above[1] == "1 in 6 copies moves, all to n6"
     assert "32 replicas move, about" in view.table.above[2]
 
 
@@ -83,8 +83,8 @@ def test_what_a_plan_needs_and_does_not_find_is_a_warning() -> None:
 
 def test_the_share_that_moves_is_said_with_whom_it_moves_between() -> None:
     for changes, text in (
-        ([Change(ChangeKind.LEAVE, N3)], "1 copy in 5 moves, all from n3"),
-        ([Change(ChangeKind.REPLACE, N3, SIX)], "1 copy in 5 moves, all from n3 to n6"),
+        ([Change(ChangeKind.LEAVE, N3)], "1 in 5 copies moves, all from n3"),
+        ([Change(ChangeKind.REPLACE, N3, SIX)], "1 in 5 copies moves, all from n3 to n6"),
         ([Change(ChangeKind.LEAVE, N2), Change(ChangeKind.LEAVE, N3)], "40% of the copies move"),
         ([], "no copy moves"),
     ):
