@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.console.model.progress import convergence_after
+from kvctl.console.model.progress import Backlog, Convergence, convergence_after
 from kvctl.console.model.repairend import repair_end
 from kvctl.console.model.view import Point, advance
 from kvctl.console.text import healing
@@ -133,6 +133,12 @@ def test_a_partition_that_needs_two_exchanges_shows_the_first_one(polls, stale):
 def test_the_time_left_follows_the_partitions_that_became_equal(polls, blocked, left_ms):
     repair = repair_after(polls, blocked)
     assert (repair.left_ms, repair.keys) == (left_ms, 10 * len(polls.split()))
+
+
+@pytest.mark.parametrize(("done", "left_ms"), [(2, None), (20, 5_000)])
+def test_a_large_backlog_must_shrink_clearly_before_it_gives_a_time(done, left_ms):
+    backlogs = Backlog(0, 0, 120, 1, 0), Backlog(1_000, done, 120 - done, 1, 0)
+    assert Convergence(since_ms=0, backlogs=backlogs).left_ms == left_ms
 
 
 def test_under_a_throttle_the_queue_of_the_lacking_node_gives_the_time():

@@ -84,7 +84,7 @@ class Convergence(Struct, frozen=True, kw_only=True):
         ]
         recent = self.backlogs[max(starts, default=0) :]
         most = max(each.left for each in recent)
-        if now.left >= most:
+        if most - now.left < max(1, min(SPEED_COPIES, most // 10)):  # too few to give a speed
             return None
         # Until the backlog was greatest, writes have made new work and held the repair back.
         recent = recent[max(place for place, each in enumerate(recent) if each.left == most) :]

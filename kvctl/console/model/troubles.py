@@ -393,22 +393,32 @@ def _hints(view: ClusterView) -> Iterator[Trouble]:
         holders = ", ".join(held.holder for held in stored)
         names = f"{len(group)} nodes" if together else group[0]
         oldest = f"the oldest is {span(max(held.age_ms for held in stored))} old"
-        has_begun = any(each.delivered for each in view.handoffs if each.owner in group)
         yield Trouble(
             key="hints" if together else f"hints {group[0]}",
             level=DEGRADED,
             what=f"{count:,} hint{'' if count == 1 else 's'} for {names}",
             why=oldest if together else f"stored on {holders}; {oldest}",
-            heals=_delivery("" if together else group[0], stored, count, has_begun=has_begun),
+            heals=_delivery(
+                "" if together else group[0], stored, count, is_new=_has_just_begun(view)
+            ),
             command=("hints", "deliver", *(() if together else group)),
         )
 
 
-def _delivery(owner: str, stored: list[Held], count: int, *, has_begun: bool) -> str:
+def _has_just_begun(view: ClusterView) -> bool:
+    """Whether hints have become fewer only in the last sample. A rate still includes the wait then."""
+    counts = [point.hints or 0 for point in view.points[-3:]]
+    return len(counts) == 3 and 0 < counts[0] == counts[1] > counts[2]
+
+
+def _delivery(owner: str, stored: list[Held], count: int, *, is_new: bool) -> str:
     """Say when hints are delivered. `owner` is empty if there are several."""
     rate = sum(held.hints.per_s for held in stored)
+    is_reachable = any(held.hints.reachable for held in stored)
+    if is_new and is_reachable:
+        return "delivery has begun"
     if rate > 0:
         return f"in {span(ceil(count / rate) * 1000)}, at {rate:,.0f}/s"
-    if any(held.hints.reachable for held in stored):
-        return "delivery has begun" if has_begun else "delivery is starting"
+    if is_reachable:
+        return "delivery is starting"
     return f"when {owner} can be reached" if owner else "when reachable"
