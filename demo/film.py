@@ -10,6 +10,7 @@ The Merkle scenes come last, because their test keys would make the ring of a la
 from __future__ import annotations
 
 import sys
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
@@ -37,6 +38,8 @@ STEP_S = 1.0
 """For each level of the trees."""
 RESULT_S = 2.0
 """The least time for the outcome of a step that takes a while."""
+APART_S = 5.0
+"""The console counts two repairs as one if they are closer. Reading the captions takes longer."""
 WITHIN_S = 60.0
 CALM = r"(?s)\A(?!.*(DEGRADED|· paused))"
 """A pattern for an overview that lists no trouble."""
@@ -232,6 +235,7 @@ def trees(film: Film) -> None:
     film.shot(caption, leads=True)
     hints.pause_repair(client, paused=False)
     trace = merkle.repairing_exchange(stage, client, loss)
+    next_loss_at = time.monotonic() + APART_S
     film.shot(caption, leads=True, awaits=f"repaired {trace.keys_repaired} keys")
     for _ in range(paths_of(trace)[0].steps):
         film.shot(caption, screen="repair", action="step(1)", leads=True, seconds=STEP_S)
@@ -241,6 +245,7 @@ def trees(film: Film) -> None:
     drawn = f"{trace.nodes_compared} hashes"
     film.shot(caption, screen="repair", action="step(1)", awaits=drawn, leads=True, still=True)
     merkle.claim_repair(stage, client, loss, trace)
+    time.sleep(max(0, next_loss_at - time.monotonic()))
 
 
 def large_repair(film: Film) -> None:
