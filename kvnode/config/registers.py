@@ -110,11 +110,8 @@ other two, or settles them."""
 STAGING_KEYS_MAX, STAGING_BYTES_MAX = 512, 1024 * 1024
 """The keys of a commit in one round, and their old and new values: one message. A larger batch takes locks."""
 
-RECORD_COMMITS = False
-"""Whether keys with different owners commit by a record (docs/internals/record-commit.md), or take locks."""
-
 RECORD_PREPARES = 2
-"""The ballots that such a commit tries for its Prepare. Then it takes locks."""
+"""The ballots that a commit by a record tries for its Prepare. Then it takes locks."""
 
 STAGING_PLANS = 3
 """How often a batch is evaluated for a commit in one round. Then it takes locks."""

@@ -83,7 +83,7 @@ class RecordCommits:
         local, routes = self.local, self.local.routes
         if routes.sole_peers is not None or local.protocol < RECORD_PROTOCOL:
             return False
-        if not (config.RECORD_COMMITS and 1 < len(keys) <= config.STAGING_KEYS_MAX):
+        if not 1 < len(keys) <= config.STAGING_KEYS_MAX:
             return False
         standing = local.standing
         if standing.refusal or local.store.fullness or local.now < standing.no_staging_until:

@@ -177,25 +177,7 @@ class Planner:
         """Fetch the keys of other nodes. Ends with None if the batch can be evaluated now."""
         if self.leaves_unread and not has_head(reads):
             return BatchPlan(reads)
-        held_first = self._read_by_its_hold(unknown)
-        fetched = [key for key in unknown if key != held_first]
-        failure = yield from self._fetch(fetched, reads, timeout)
-        if failure or held_first is None:
-            return failure
-        if not has_head(reads):
-            return BatchPlan(reads)
-        return (yield from self._fetch([held_first], reads, timeout))
-
-    def _read_by_its_hold(self, unknown: list[bytes]) -> bytes | None:
-        """The key of other nodes that needs no read: the first one, which is held before all others,
-        and gets its new value with the commit. A script or a large collection would keep it locked for long.
-        """
-        if len(self.keys) < 2 or self.batch.has_scripts:
-            return None
-        first = min(*self.keys, *self.overwritten)
-        small = self._local.paged_keys.hinted.isdisjoint(self.keys)
-        few = sum(each.weight for each in self._members) <= config.BUNDLE_WEIGHT_MAX
-        return first if small and few and first in unknown else None
+        return (yield from self._fetch(unknown, reads, timeout))
 
     def _leave_out_unused(self, reads: Changes, held: Container[bytes]) -> None:
         """Scripts of queues declare many more keys than a call uses. Nothing rests on those."""

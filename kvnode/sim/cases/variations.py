@@ -42,6 +42,7 @@ EAGER_HEDGES = {
 """Most requests are hedged, and some first attempts are not late."""
 HOT_REQUESTS, SLOW_LINK_EACH_MS = 40, 80
 
+RECORD_COMMITS = "commits by a record"
 ALWAYS_POSSIBLE = (
     *(f"idle for {unit}" for unit in IDLE_MS),
     "clients that left",
@@ -58,6 +59,8 @@ WHEN_MIXED = (
     "forwarded transactions",
     "transactions taken back",
     "commits in one round",
+    RECORD_COMMITS,
+    "records settled by rounds",
     "staged intents confirmed",
     "staged intents settled",
     "merged keys",
@@ -204,6 +207,8 @@ def happened(world: World, case: Case) -> dict[str, int]:
         counts["forwarded transactions"] += counters["transactions_forwarded"]
         counts["transactions taken back"] += counters["transactions_taken_back"]
         counts["commits in one round"] += counters["transactions_in_one_round"]
+        counts[RECORD_COMMITS] += counters["transactions_by_record"]
+        counts["records settled by rounds"] += counters["records_settled"]
         counts["staged intents confirmed"] += counters["transactions_confirmed"]
         counts["staged intents settled"] += counters["transactions_unfinished"]
         counts["waits for memory"] += machine.local.memory.waits

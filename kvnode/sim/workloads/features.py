@@ -13,6 +13,8 @@ from collections.abc import Callable, Collection, Iterable
 from enum import StrEnum
 from itertools import combinations
 
+from kvnode.protocol.consensus import PrepareTransaction, ReleaseRegisters
+from kvnode.protocol.messages import Message
 from kvnode.protocol.ring import partition_of
 from kvnode.sim.world.world import World
 
@@ -41,6 +43,7 @@ class Feature(StrEnum):
     LARGE_COLLECTION = "large-collection"
     CACHE = "cache"
     BLOCKING_POP = "blocking-pop"
+    RECORD_COMMIT = "commit-by-record"
 
 
 ORDER = list(Feature)
@@ -84,6 +87,13 @@ class Meetings:
         self._at_work: dict[bytes, Counter[Feature]] = {}
         self.counts: Counter[str] = Counter()
         """Name of a pair -> how often one of the two began on a key while the other was at work."""
+        world.on_send.append(self._on_send)
+
+    def _on_send(self, messages: list[Message]) -> None:
+        """The nodes choose a commit by a record, so only its messages show where it is at work."""
+        for message in messages:
+            if type(message) is PrepareTransaction or type(message) is ReleaseRegisters:
+                self.begin(Feature.RECORD_COMMIT, message.keys)()
 
     def begin(self, feature: Feature, keys: Iterable[bytes]) -> Callable[..., None]:
         """A feature begins to work on these stored keys. Returns the function that ends that."""

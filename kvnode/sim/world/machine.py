@@ -64,6 +64,8 @@ class Surroundings(NamedTuple):
     after_turn: Sequence[Callable[[SimNode], None]] = ()
     """Each is shown a machine that has had a turn."""
     has_sentinel: Callable[[NodeId], bool] = lambda _: False
+    on_send: Sequence[Callable[[list[Message]], None]] = ()
+    """Each is shown what a node sends to another."""
 
 
 class SimNode:
@@ -387,6 +389,9 @@ class SimNode:
             machine, greeting = self._way_to(to)
             if to in self._callers:
                 assert TO_CALLERS.issuperset(map(type, messages)), f"{to} is told {messages}"
+            if isinstance(to, str):
+                for observer in self._around.on_send:
+                    observer(messages)
             once = not REQUESTS.isdisjoint(map(type, messages))
             frames = list(encode_batches(greeting, messages, config.BATCH_BYTES_TARGET))
             self.cost.add(sum(map(len, frames)), len(messages))

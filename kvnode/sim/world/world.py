@@ -97,6 +97,8 @@ class World(Ground):
         self.ring = ring_of(nodes, n, q, racks, placement)
         self.after_turn: list[Callable[[SimNode], None]] = []
         """Each is shown a machine that has had a turn."""
+        self.on_send: list[Callable[[list[Message]], None]] = []
+        """Each is shown what a node sends to another."""
         self._around = Surroundings(
             seed=seed,
             timeline=self.timeline,
@@ -110,6 +112,7 @@ class World(Ground):
             upgrading=upgrading,
             after_turn=self.after_turn,
             has_sentinel=has_sentinel,
+            on_send=self.on_send,
         )
         self.on_ring: Callable[[Ring], None] = lambda _: None
         """Called with each ring that some node is the first to hold."""

@@ -17,11 +17,6 @@ from tests.harness.sim.holding import HeldMessages
 VIA = "n1"
 
 
-@pytest.fixture(autouse=True)
-def by_record(monkeypatch):
-    monkeypatch.setattr(config, "RECORD_COMMITS", True)
-
-
 class RecordStory(HeldMessages):
     """Five nodes, and the keys a < b < c. The coordinator n1 owns none, and a and b have different owners."""
 

@@ -76,6 +76,7 @@ class SharedClients(Workload):
         Feature.CONVERT,
         Feature.FLUSH,
         Feature.FULL_DISK,
+        Feature.RECORD_COMMIT,
     )
     joins_restore = True
 
