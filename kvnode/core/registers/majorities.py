@@ -61,7 +61,9 @@ class CommitStep(Struct, eq=False):
 class Majorities:
     """The steps of one node that wait for votes."""
 
-    def __init__(self, local: Local, stragglers: Stragglers) -> None:
+    def __init__(self, local: Local, stragglers: Stragglers, voters: set[NodeId]) -> None:
+        """voters: the peers that have voted since they last refused. A commit in one round needs them."""
+        self._voters = voters
         self._local = local
         self._stragglers = stragglers
         self._rids = local.questions.asker(
@@ -113,6 +115,10 @@ class Majorities:
         if sender == self._local.me:
             self._local.outbox.unsynced_votes.assert_durable(answer.votes)
         objections = [vote for vote in answer.votes if vote.verdict != Verdict.YES]
+        if objections and any(vote.verdict >= Verdict.REFUSED for vote in objections):
+            self._voters.discard(sender)
+        else:
+            self._voters.add(sender)
         step = self.steps.get(answer.rid)
         if step is None:
             self._stragglers.heard(answer.rid, sender, missed=bool(objections))

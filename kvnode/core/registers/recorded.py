@@ -64,19 +64,20 @@ class RecordCommits:
         self.local = local
         self.proposer = proposer
         self.staging = staging
-        self.majorities = Majorities(local, proposer.stragglers)
+        self.majorities = Majorities(local, proposer.stragglers, proposer.batches.voters)
         self.releases = Releases(local, proposer, self.majorities, settle)
 
-    def begin(self, keys: Collection[bytes]) -> StagedCommit | RecordCommit:
+    def begin(self, keys: Collection[bytes]) -> Coroutine[StagedCommit | RecordCommit]:
         """An attempt for a batch that expects to use these keys."""
-        return RecordCommit(self) if self.takes(keys) else self.staging.begin()
+        if self.takes(keys):
+            return RecordCommit(self)
+        if self.releases.open:
+            yield from self.releases.await_removal(keys)
+        return self.staging.begin()
 
     def takes(self, keys: Collection[bytes]) -> bool:
         """Whether a record is the cheapest way to commit these keys."""
-        if not self.fits(keys):
-            return False
-        has_record = not self.releases.open.keys().isdisjoint(keys)
-        return has_record or self.staging.peers_of(keys) is None
+        return self.fits(keys) and self.staging.peers_of(keys) is None
 
     def fits(self, keys: Collection[bytes]) -> bool:
         """Whether these keys can be committed by a record now."""

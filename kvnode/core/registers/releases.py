@@ -13,7 +13,7 @@ See docs/internals/record-commit.md, rules 6 and 7.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 
 from msgspec import Struct
@@ -24,6 +24,7 @@ from kvnode.core.registers.proposer import Proposer
 from kvnode.core.registers.waiting import Settle
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
+from kvnode.core.tasks.scheduler import Coroutine, Future
 from kvnode.core.values.witnesses import RELEASED, with_bits
 from kvnode.protocol.consensus import AdvanceRegisters, ReleaseRegisters, SyncReleases
 from kvnode.protocol.types import Ballot, Intent, Millis, NodeId
@@ -41,6 +42,8 @@ class OwnRecord(Struct, eq=False, kw_only=True):
     gives_up_at: Millis
     release: CommitStep
     is_hurried: bool = False
+    ended: Future | None = None
+    """Set if a commit waits for the first key."""
 
 
 class Releases:
@@ -107,6 +110,16 @@ class Releases:
         if key in self.open:
             self.hurry(self.open[key])
 
+    def await_removal(self, keys: Iterable[bytes]) -> Coroutine[None]:
+        """Wait until these keys are no longer reserved for a record, as a commit in one round needs."""
+        records = [self.open[key] for key in keys if key in self.open]
+        for record in records:
+            record.ended = record.ended or Future()
+            self.hurry(record)
+        for record in records:
+            assert record.ended is not None
+            yield record.ended
+
     def take(self, first: bytes, on_end: Callable[[], None]) -> OwnRecord:
         """Hand a record over to the next commit of its key, whose Prepare will outbid the removal."""
         record = self.open.pop(first)
@@ -119,6 +132,8 @@ class Releases:
         if not is_gone:
             self._local.counters["records_settled"] += 1
             self._local.outbox.soon(self._settle_by_rounds, record.intent)
+        if record.ended is not None:
+            self._local.outbox.soon(record.ended.resolve, None)
 
     def _settle_by_rounds(self, intent: Intent) -> None:
         self._settle(intent.first, intent, False)

@@ -281,7 +281,7 @@ class BatchCommit:
         """Ends with the plan that needs locks; None if the batch is finished."""
         self._has_staged = True
         wanted = self._to_read(plan)
-        attempt = self._host.stage.begin(wanted)
+        attempt = yield from self._host.stage.begin(wanted)
         try:
             result, unfinished = yield from self._stage(attempt, plan, wanted)
         finally:

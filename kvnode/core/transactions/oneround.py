@@ -54,7 +54,7 @@ class Stager(Protocol):
     def takes(self, keys: Collection[bytes]) -> bool:
         """Whether an attempt on these keys would ask their owners."""
 
-    def begin(self, keys: Collection[bytes]) -> Stages:
+    def begin(self, keys: Collection[bytes]) -> Coroutine[Stages]:
         """An attempt for a batch that expects to use these keys."""
 
 

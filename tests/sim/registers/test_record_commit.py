@@ -276,3 +276,15 @@ def test_hostile_seeds_keep_transactions_serializable(seed):
     )
     report = run(wanted.case(seed))
     assert report.passed, report.judgement
+
+
+def test_keys_with_the_same_owners_go_back_to_one_round_after_a_record():
+    """A new node does not know yet that its peers vote, so its first commit has a record."""
+    world = started(nodes=5)
+    owner = world.owners("{t}a")[0]
+    tagged = "MULTI", "INCR {t}a", "INCR {t}b", "EXEC"
+
+    assert ask(world, owner, *tagged * 10) == [10, 10]
+
+    counters = world.node(owner).local.counters
+    assert (counters["transactions_by_record"], counters["transactions_in_one_round"]) == (1, 9)

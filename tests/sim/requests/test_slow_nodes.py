@@ -87,7 +87,7 @@ def test_a_node_that_is_no_owner_leaves_a_locked_key_to_an_owner():
     for node in world.nodes.values():
         node.disk.commit = tenths(10), tenths(10)
     ask(world, owner, "SET k 0")
-    Client(world, owner).send("MULTI", "INCR k", "INCR l", "EXEC")
+    Client(world, owner).send("MULTI", "INCR j", "INCR k", "EXEC")
     world.run(15)
     began = world.now_ms
     assert ask(world, via, "INCR k") == 2
