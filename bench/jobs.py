@@ -147,6 +147,24 @@ class BulkWrites(Work):
         yield [*writes, ("INCR", self.prefix + "done")]
 
 
+class Pipelines(Work):
+    """Pipelines of 16 writes, whose keys no other job uses at the same time."""
+
+    SETS = 200
+    """After so many jobs, the keys are used again."""
+
+    def job(self, number: int) -> Job:
+        """One of them. Its last command counts it."""
+        prefix = f"{self.prefix}{number % self.SETS}:"
+        writes: list[Command] = [("SET", f"{prefix}{n}", "x" * 100) for n in range(15)]
+        yield [*writes, ("INCR", prefix + "done")]
+
+    def count(self) -> Generator[list[Command], list[Any], int]:
+        """All counters together."""
+        (counts,) = yield [("MGET", *(f"{self.prefix}{n}:done" for n in range(self.SETS)))]
+        return sum(int(count or 0) for count in counts)
+
+
 class SharedMultis(Work):
     """Transactions on five keys, of which all clients share three."""
 
