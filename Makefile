@@ -213,7 +213,7 @@ test-detection: setup
 
 test-kills: setup
 	KILL_ROUNDS=300 $(BIN)/pytest tests/live/test_kill_rounds.py -s --timeout 3600
-	ACCOUNT_KILLS=50 $(BIN)/pytest tests/live/test_accounts.py -s
+	ACCOUNT_KILLS=100 $(BIN)/pytest tests/live/test_accounts.py -s
 
 # Fifty clean stops (or FOR=COUNT) of real nodes under workers of all protocols.
 test-stops: setup

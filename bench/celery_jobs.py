@@ -1,6 +1,6 @@
 """`make bench-celery`: the jobs of real Celery and BullMQ, beside one Redis that syncs every write.
 
-python -m bench celery [CHECKOUT]      also beside the nodes of another release
+python -m bench celery [CHECKOUT]      also beside five nodes of another release
 """
 
 from __future__ import annotations
@@ -98,15 +98,19 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("checkout", type=Path, nargs="?")
     other = parser.parse_args().checkout
-    servers: dict[str, Path | None] = {OURS: ROOT, OURS_ON_FIVE: ROOT, "Redis": None}
+    servers: dict[str, tuple[Path | None, int]] = {
+        OURS: (ROOT, 3),
+        OURS_ON_FIVE: (ROOT, 5),
+        "Redis": (None, 1),
+    }
     if other:
-        servers[version_of(other)] = other.resolve()
+        servers[f"{version_of(other)}, 5 nodes"] = other.resolve(), 5
     samples: Samples = {name: {} for name in servers}
     for name in list(servers) * RUNS:
-        for quantity, value in one_run(servers[name], 5 if name == OURS_ON_FIVE else 3).items():
+        for quantity, value in one_run(*servers[name]).items():
             samples[name].setdefault(quantity, []).append(value)
     head, rows = ["", *servers, *["ratio"] * bool(other)], []
-    for quantity, ours in samples[OURS].items():
+    for quantity, ours in samples[OURS_ON_FIVE].items():
         values = [each[quantity] for each in samples.values()]
         cells = [spread(each, int(CPU in quantity)) if any(each) else "" for each in values]
         rows.append([quantity, *cells, *([spread(ratios(ours, values[-1]), 2)] if other else [])])

@@ -47,8 +47,12 @@ def by_generator(
     *,
     keys: int = KEYS,
     requests: int = 0,
+    routes: str = "",
 ) -> dict[str, float]:
-    """Let the load generator ask. No seconds: it writes each key once, or makes so many `requests`."""
+    """Let the load generator ask. No seconds: it writes each key once, or makes so many `requests`.
+
+    routes: for each key the place of the address that is asked for it. Without them any is asked.
+    """
     asked = system.put if op == "put" else system.get
     numbers = [WARM_MS if seconds else 0, in_flight, seconds, keys, 1, asked.replies]
     words = [
@@ -58,7 +62,10 @@ def by_generator(
         system.hello,
     ]
     ran = subprocess.run(
-        [load, *words, *running.addresses], input=asked.text.encode(), capture_output=True
+        [load, *words, *running.addresses],
+        input=asked.text.encode(),
+        capture_output=True,
+        env={"ROUTES": routes} if routes else {},
     )
     if ran.returncode:
         raise RuntimeError(f"{system.name}, {op}: {ran.stderr.decode()}")
@@ -92,10 +99,11 @@ def figures(
     connections: int,
     seconds: float,
     keys: int,
+    routes: str = "",
 ) -> dict[str, float]:
     """The rate, latency and CPU time per request of one run, by unit."""
     before = {pid: cpu_s([pid]) for pid in running.pids}
-    run = by_generator(load, system, running, op, connections, seconds, keys=keys)
+    run = by_generator(load, system, running, op, connections, seconds, keys=keys, routes=routes)
     cpu_us = [(cpu_s([pid]) - used) * 1e6 / run["all_ops"] for pid, used in before.items()]
     return {
         "requests/s": round(run["ops"] / run["seconds"], 1),

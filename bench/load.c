@@ -10,6 +10,9 @@
  * key belongs, twelve `%` for each further random key, and twelve `#` for a number that no other request has. REPLIES is how many replies an operation has (SET and WAIT have two). FILL is 1 to write
  * each key once, and to end then; a greater FILL ends after so many operations. HELLO is sent once on each connection, and has one reply.
  *
+ * With the variable ROUTES, a connection uses only the keys that belong to its address, as a cluster-aware client does.
+ * ROUTES has one digit for each key: the place of its ADDRESS, from 0.
+ *
  * It prints one line of JSON: operations (and all of them, those before WARM_MS too), seconds, errors and the first of them, latencies in
  * microseconds, and its own CPU seconds.
  */
@@ -34,6 +37,7 @@ enum protocol { RESP, MEMCACHED, HTTP };
 
 struct connection {
     int fd;
+    char route;            /* its digit in ROUTES */
     char *output;
     size_t length, sent;   /* of the output */
     int stuck;             /* whether the rest waits until the server reads */
@@ -51,6 +55,7 @@ struct connection {
 
 static enum protocol protocol;
 static char request[REQUEST_MAX], *places[8], *further[64], *serial, first_error[256];
+static const char *routes;
 static size_t request_length;
 static int place_count, further_count, batch, replies, fill;
 static long keys, next_key;
@@ -113,6 +118,7 @@ static int begin(struct connection *c, int poller) {
     c->owed = 0;
     for (int i = 0; i < batch && !(fill && next_key >= (fill > 1 ? fill : keys)); i++) {
         long key = fill ? next_key++ % keys : (long)(draw() % (uint64_t)keys);
+        while (routes && routes[key] != c->route) key = (long)(draw() % (uint64_t)keys);
         char digits[KEY + 1];
         snprintf(digits, sizeof digits, "%012ld", key);
         for (int j = 0; j < place_count; j++) memcpy(places[j], digits, KEY);
@@ -243,12 +249,16 @@ int main(int count, char **words) {
     for (char *at = request; further_count < 64 && (at = strstr(at, "%%%%%%%%%%%%")); at += KEY)
         further[further_count++] = at;
     if (connections < 1 || keys < 1 || batch < 1 || !request_length) die("arguments");
+    routes = getenv("ROUTES");
+    if (routes && strlen(routes) != (size_t)keys) die("ROUTES");
 
     int poller = epoll_create1(0), busy = 0, warm = !fill;
     struct connection *all = calloc((size_t)connections, sizeof *all);
     for (int i = 0; i < connections; i++) {
         struct connection *c = all + i;
         c->fd = dial(words[10 + i % (count - 10)]);
+        c->route = (char)('0' + i % (count - 10));
+        if (routes && !strchr(routes, c->route)) die("ROUTES");
         c->output = malloc(request_length * (size_t)batch + strlen(hello) + 3);
         struct epoll_event event = {EPOLLIN, {.ptr = c}};
         epoll_ctl(poller, EPOLL_CTL_ADD, c->fd, &event);

@@ -19,12 +19,12 @@ from msgspec.structs import replace
 
 from bench.features import left_to_seeds, reached
 from bench.replays import REPLAYED, run_campaign
-from bench.variations import report_variations
+from bench.variations import CAMPAIGN_SEEDS_MIN, report_variations
 from kvctl.scenarios.simulating import Wanted
 from kvctl.scenarios.verdict import Verdict
 from kvnode.protocol.ring import PLACEMENTS
 from kvnode.sim.cases.case import Case
-from kvnode.sim.cases.variations import ALWAYS_POSSIBLE, WHEN_MIXED, WITH_FAULTS
+from kvnode.sim.cases.variations import ALWAYS_POSSIBLE, RECORD_COMMITS, WHEN_MIXED, WITH_FAULTS
 from kvnode.sim.presets import ANY_CLIENTS, MIXED
 from kvnode.sim.workloads.features import APART, Feature, pairs_of
 from kvnode.sim.world.clock import derive
@@ -113,6 +113,7 @@ def main() -> int:
         variations[f"runs on {verdict.nodes} nodes"] += 1
         totals.update(
             passed=int(verdict.passed),
+            by_record=int(RECORD_COMMITS in report.variations),
             operations=verdict.judgement.operations,
             faults=sum(report.faults.values()),
             changes=sum(report.changes.values()),
@@ -126,6 +127,9 @@ def main() -> int:
     if not fixed:
         expected += left_to_seeds()
     covered = report_variations(variations, [*expected, REPLAYED], options.count)
+    print(f"{totals['by_record']} seeds have made {RECORD_COMMITS}")
+    if min(sizes) > 3 and options.count >= CAMPAIGN_SEEDS_MIN and not fixed:
+        covered &= 2 * totals["by_record"] >= options.count
     print(
         f"{totals['passed']} of {options.count} seeds pass, with {totals['operations']:,} operations, "
         f"{totals['faults']:,} faults and {totals['changes']:,} changes of the ring"

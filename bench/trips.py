@@ -25,9 +25,9 @@ from kvnode.shell.serve import tune_interpreter
 JOBS = 20
 ELEMENTS = 1_000_000
 METHOD = f"""\
-One client sends {JOBS} jobs of `bench/jobs.py` back to back to three real nodes, which run on a virtual clock.
+One client sends {JOBS} jobs of `bench/jobs.py` back to back to real nodes, which run on a virtual clock. The keys have no hash tag.
 Trips and syncs are those that a request most often waits for, one after the other.
-Commits are the mean of all nodes together."""
+Commits are the mean of all nodes together. A cell has the trips, syncs and commits."""
 ROWS: dict[type[jobs.Work], tuple[str, ...]] = {
     jobs.PlainCommands: ("INCR", "GET"),
     jobs.TwoMultis: ("BRPOP of a long list", "MULTI: ZADD, HSET", "MULTI: ZREM, HDEL"),
@@ -42,7 +42,7 @@ FORWARDED = (jobs.TwoMultis, jobs.ScriptedQueue, jobs.SharedMultis, jobs.LargeHa
 TRIP_MS, SYNC_MS = 0.5, 1
 FORWARDING_METHOD = f"""\
 On five nodes, the client's node owns none of the keys, which have one hash tag.
-It forwards each request to an owner, or takes the locks itself.
+It forwards each request to an owner, or commits it itself.
 A cell has the trips, syncs and commits, and the latency if a trip takes {TRIP_MS} ms and a sync {SYNC_MS} ms."""
 
 
@@ -77,6 +77,12 @@ def rows_of(work: jobs.Work, cluster: LockstepCluster, timeline: Timeline) -> It
     assert jobs.run(work.count(), counted) == JOBS + 1, "a job was lost or doubled"
 
 
+def untagged_rows(cluster: LockstepCluster, timeline: Timeline) -> list[list[str]]:
+    """The rows of all workloads."""
+    works = [work(f"{number}:") for number, work in enumerate(ROWS)]
+    return [row for work in works for row in rows_of(work, cluster, timeline)]
+
+
 def forwarding_rows(cluster: LockstepCluster, timeline: Timeline) -> Iterator[list[str]]:
     """Each request on keys of other nodes, with the forwarding that only saves rounds and without it."""
     routes = next(iter(cluster.nodes.values())).local.routes
@@ -85,8 +91,8 @@ def forwarding_rows(cluster: LockstepCluster, timeline: Timeline) -> Iterator[li
     for work in FORWARDED:
         forwarded = list(rows_of(work(next(foreign)), cluster, timeline))
         with patch.object(Forwarding, "_owners_for_one_round", return_value=()):
-            locked = list(rows_of(work(next(foreign)), cluster, timeline))
-        for first, second in zip(forwarded, locked, strict=True):
+            kept = list(rows_of(work(next(foreign)), cluster, timeline))
+        for first, second in zip(forwarded, kept, strict=True):
             yield [first[0], _with_latency(*first[1:]), _with_latency(*second[1:])]
 
 
@@ -115,14 +121,18 @@ def main() -> None:
     tune_interpreter()
     clock = VirtualClock()
     with new_cluster(clock, 3) as (cluster, timeline):
-        works = [work(f"{number}:") for number, work in enumerate(ROWS)]
-        rows = [row for work in works for row in rows_of(work, cluster, timeline)]
+        on_three = untagged_rows(cluster, timeline)
         large = longest_turn(timeline)
     with new_cluster(clock, 5) as (cluster, timeline):
+        on_five = untagged_rows(cluster, timeline)
         compared = table(
-            ("request", "forwarded", "locked"), list(forwarding_rows(cluster, timeline))
+            ("request", "forwarded", "not forwarded"), list(forwarding_rows(cluster, timeline))
         )
-    counted = table(("request", "trips", "syncs", "commits"), rows)
+    rows = [
+        [three[0], "; ".join(three[1:]), "; ".join(five[1:])]
+        for three, five in zip(on_three, on_five, strict=True)
+    ]
+    counted = table(("request", "3 nodes", "5 nodes"), rows)
     publish("trips", METHOD, counted, large, FORWARDING_METHOD, compared)
 
 

@@ -48,7 +48,7 @@ def slowdown(cluster: ClusterReport, *, keeps_groups: bool) -> Slowdown | None:
     def cause(commands: int, kind: str) -> str:
         return (
             f"more nodes than copies would lower throughput: about {min(1, commands / requests):.0%} "
-            f"of the recent work is {kind} without a hash tag, which would take locks"
+            f"of the recent work is {kind} without a hash tag, which would take three round trips in place of one"
         )
 
     if untagged >= TRANSACTIONS_SHARE * requests:

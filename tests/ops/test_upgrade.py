@@ -22,6 +22,7 @@ from kvnode.protocol.reports import NodeReport
 from kvnode.shell.disk.format import FORMAT
 from tests.conftest import Kvctl, eventually
 from tests.harness import cases
+from tests.harness.live import accounts
 from tests.harness.live.workers import clients, door
 from tests.ops.builds import LAST_RELEASE, TODAY, Build, later, released
 from tests.ops.fleet import PATIENCE_S, Fleet
@@ -192,6 +193,40 @@ def test_five_nodes_of_the_last_release_are_upgraded_under_reads_of_many_keys(tm
         assert not total(reports, "dropped_messages") + total(reports, "dropped_malformed")
     print(f"{len(right)} rounds of reads; errors: {set(map(str, errors))}")
     assert all(right)
+
+
+def test_transfers_keep_their_total_while_five_nodes_are_upgraded(tmp_path, kvctl):
+    """They take locks, and then commit by a record. In the end one node goes back."""
+    old = released(tmp_path / "old", LAST_RELEASE)
+    if old is None:
+        pytest.skip("needs the history of the repository")
+
+    def more():
+        goal = len(counts) + 10, len(totals) + 2
+        assert eventually(lambda: len(counts) >= goal[0] and len(totals) >= goal[1], START_S)
+
+    with closing(Fleet(tmp_path, kvctl, 5)) as fleet:
+        fleet.redis_ports = dict(zip(fleet.names, free_ports(5), strict=True))
+        ports = [*fleet.redis_ports.values()]
+        fleet.found(old)
+        with (
+            clients(ports, accounts.transfer) as (counts, failed),
+            clients(ports[:2], accounts.total) as (totals, _),
+        ):
+            for name in fleet.names:
+                more()
+                fleet.install(name, TODAY)
+            fleet.wait_for(MEMBER_PROTOCOL, *[TODAY] * 5)
+            assert eventually(
+                lambda: total(fleet.reports(), "transactions_by_record") > 20, START_S
+            )
+            fleet.install("n1", old)
+            more()
+        with door(ports[0]) as client:
+            assert accounts.total(client) == 0
+            assert max(counts) <= int(client.get("hot")) <= len(counts + failed)
+    print(f"{len(counts)} transfers, {len(totals)} readings; errors: {set(map(str, failed))}")
+    assert set(totals) == {0} and len(set(counts)) == len(counts)
 
 
 @pytest.mark.slow

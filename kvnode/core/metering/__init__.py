@@ -16,7 +16,7 @@ These count every event, so no sample can feed them:
 counts.py       commands, errors and bytes, by port and by client
 outcomes.py     replies by kind, mode and outcome
 queues.py       the elements that enter and leave lists and streams
-untagged.py     the work that would take locks on more nodes than copies
+untagged.py     the work that would take three rounds on more nodes than copies
 unsupported.py  the Redis commands that clients have sent in vain
 
 See docs/internals/history.md "One record of a request".

@@ -370,7 +370,7 @@ class BatchCommit:
         yield from writes.drop(sorted(self._wanted(plan))[1:])
 
     def _meter_untagged(self, plan: BatchPlan) -> None:
-        """Count a batch that would have taken locks on more nodes. Items of tables take no hash tag."""
+        """Count a batch that would have needed a record on more nodes. Items of tables take no hash tag."""
         if self._local.routes.sole_peers is None:
             return
         if spans_slots(filter(TABLES_HEADER.__gt__, chain(plan.reads, plan.changes))):
