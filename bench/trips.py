@@ -25,9 +25,9 @@ from kvnode.shell.serve import tune_interpreter
 JOBS = 20
 ELEMENTS = 1_000_000
 METHOD = f"""\
-One client sends {JOBS} jobs of `bench/jobs.py` back to back to real nodes, which run on a virtual clock. The keys have no hash tag.
-Trips and syncs are those that a request most often waits for, one after the other.
-Commits are the mean of all nodes together. A cell has the trips, syncs and commits."""
+One client sends {JOBS} jobs of `bench/jobs.py` back to back to real nodes, which run on a virtual clock.
+The keys have no hash tag. Trips and syncs are those that a request most often waits for,
+one after the other. Commits are the mean of all nodes together. A cell has these three figures."""
 ROWS: dict[type[jobs.Work], tuple[str, ...]] = {
     jobs.PlainCommands: ("INCR", "GET"),
     jobs.TwoMultis: ("BRPOP of a long list", "MULTI: ZADD, HSET", "MULTI: ZREM, HDEL"),

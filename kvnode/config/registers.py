@@ -113,6 +113,9 @@ STAGING_KEYS_MAX, STAGING_BYTES_MAX = 512, 1024 * 1024
 RECORD_PREPARES = 2
 """The ballots that a commit by a record tries for its Prepare. Then it takes locks."""
 
+SHARED_KEYS_MAX, SHARING_PAUSE_MS = 256, 1_000
+"""The keys of the pipelines that share one commit by a record; and how long none do after that has failed."""
+
 STAGING_PLANS = 3
 """How often a batch is evaluated for a commit in one round. Then it takes locks."""
 

@@ -1,6 +1,6 @@
 """The recent work that commits in one round only because all keys have the same owners.
 
-On more nodes than copies it would commit by a record, in three. `kvctl cluster plan` and the autoscaler judge by this.
+On more nodes than copies it would take three. `kvctl cluster plan` and the autoscaler judge by this.
 
 Promises: the counts cover between one and two times `UNTAGGED_WINDOW_MS`. Never: keeps a key.
 """

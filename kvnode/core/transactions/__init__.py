@@ -10,6 +10,7 @@ plan.py          what a batch would answer and write, on guesses
 guesses.py       guesses for the keys of other nodes
 slices.py        long evaluations, a slice in each turn
 queue.py         transactions that share a key wait for each other, and run as one batch
+sharing.py       pipelines of one turn run as one batch, too
 pending.py       a transaction in that queue
 bundles.py       plain commands that enter it together
 forwarding.py    contended transactions go to one node

@@ -103,6 +103,8 @@ class BatchCommit:
         self._local = local = host.local
         self.members = members
         self.planner = planner = Planner(local, host.tasks, host.evaluator, members)
+        self.is_shared = len(members) > 1 and members[0].shares_commit
+        """Whether its transactions have no key in common. Then it takes no locks (`sharing.py`)."""
         self.claimed: list[bytes] = []
         self.began = now = local.now
         self._must_lock = self.has_forwarded = False
@@ -291,7 +293,7 @@ class BatchCommit:
                 yield from self._drop(unfinished, result)
             elif unfinished is not None and (yield from self._settle(unfinished, result)):
                 return None
-            if not (self._local.contention.keys and self._host.gives_way(self)):
+            if not (self.is_shared or (self._local.contention.keys and self._host.gives_way(self))):
                 return result
             result = ABORTED
         self._host.finish(self, result)
@@ -357,6 +359,8 @@ class BatchCommit:
         local.counters["transactions_committed"] += 1
         if by_record:
             local.counters["transactions_by_record"] += 1
+            if self.is_shared:
+                local.counters["shared_commits"] += 1
             self._host.evaluator.copies.remote.note(plan.reads | plan.changes)
         else:
             local.counters["transactions_in_one_round"] += 1

@@ -40,6 +40,8 @@ class Pending(Struct, eq=False):
     must_lock: bool = False
     """Whether nothing but locks may validate it."""
     may_forward: bool = True
+    shares_commit: bool = False
+    """Whether it may be in a batch with transactions on other keys (`sharing.py`)."""
     number: int = 0
     """Its place in the order of arrival."""
     only_own_keys: bool = True

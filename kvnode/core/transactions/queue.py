@@ -5,6 +5,7 @@ transaction on a key is in its next batch. Never: is needed for safety: validati
 
     add ─► forwarded, if other nodes use its keys (`forwarding.py`)
         ─► a batch of its own, if its keys are free, and no other node uses them
+        ─► one batch with the other pipelines of this turn (`sharing.py`)
         ─► waiting ─► the next batch, with all that are connected to it by their keys
 
 See docs/internals/commit-queue.md "Batches".
@@ -31,6 +32,7 @@ from kvnode.core.transactions.forwarding import Forwarding
 from kvnode.core.transactions.locking import ABORTED, is_committed
 from kvnode.core.transactions.oneround import Stager
 from kvnode.core.transactions.pending import HANDED_BACK, Pending
+from kvnode.core.transactions.sharing import SharedCommits
 from kvnode.protocol import causes
 from kvnode.protocol.messages import Error, Failed
 from kvnode.protocol.types import Millis
@@ -68,6 +70,7 @@ class CommitQueue:
         self._memory = local.memory.transactions
         self.evaluator = Evaluator(local, tasks.rids, publisher)
         self.forwarding = Forwarding(local, tasks, self.add)
+        self._sharing = SharedCommits(local, stage)
         self.finishing: set[int] = set()
         self.raced: dict[bytes, Millis] = {}
         self._running: dict[BatchCommit, None] = {}
@@ -94,14 +97,17 @@ class CommitQueue:
         if self._claims.keys().isdisjoint(pending.keys) and self.awaited.isdisjoint(pending.keys):
             contended = local.contention.keys
             if not contended or contended.keys().isdisjoint(pending.keys):
-                return self._begin([pending])
+                may_share = pending.request.pipelined and not local.routes.sole_peers
+                if not (may_share and self._sharing.suits(pending)):
+                    return self._begin([pending])
+                pending.shares_commit = True
             self.due.append(pending)  # the same message may bring more for its batch
         if len(self.waiting) >= config.SCRIPTS_WAITING_MAX:
             failure = causes.TOO_MANY_PENDING(
                 limit=config.SCRIPTS_WAITING_MAX, what="waiting scripts and transactions"
             )
             return pending.answer(Failed.of(failure))
-        if len(pending.keys) > 1 and not pending.has_scripts:
+        if len(pending.keys) > 1 and not (pending.has_scripts or pending.shares_commit):
             local.counters["transactions_queued"] += 1
             for key in filter(self._claims.__contains__, pending.keys):
                 local.activity.instruments.on_conflict(key)
@@ -204,9 +210,10 @@ class CommitQueue:
                 if not (slow and each.has_scripts):
                     blocked[False].update(keys)
         self._set_waiting(rest)
-        for batch in batches:
-            if batch.members:
-                self._begin(batch.members)
+        for members in self._sharing.combined(
+            [batch.members for batch in batches if batch.members]
+        ):
+            self._begin(members)
         for each in overdue:
             each.answer(ABORTED)
 
@@ -276,6 +283,10 @@ class CommitQueue:
                 self.local.queues.committed(flows)
             for place, each in enumerate(members):
                 each.answer(result[place])  # type: ignore[arg-type]
+            return
+        if commit.is_shared and is_committed(result) is False:
+            self._sharing.on_failed(members)
+            self._set_waiting(members + self.waiting)
             return
         if result is OUT_OF_MEMORY:
             commit.members = members

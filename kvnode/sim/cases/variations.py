@@ -209,6 +209,7 @@ def happened(world: World, case: Case) -> dict[str, int]:
         counts["commits in one round"] += counters["transactions_in_one_round"]
         counts[RECORD_COMMITS] += counters["transactions_by_record"]
         counts["records settled by rounds"] += counters["records_settled"]
+        counts["shared commits"] += counters["shared_commits"] + counters["shared_commits_split"]
         counts["staged intents confirmed"] += counters["transactions_confirmed"]
         counts["staged intents settled"] += counters["transactions_unfinished"]
         counts["waits for memory"] += machine.local.memory.waits

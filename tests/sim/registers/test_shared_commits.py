@@ -1,0 +1,115 @@
+"""Pipelines of one turn share a commit, and none suffers for the keys of another."""
+
+from itertools import count
+from random import Random
+
+import pytest
+
+from kvnode import config
+from kvnode.protocol import messages as m
+from tests.harness.cases import later
+from tests.harness.sim.doors import Client, ask, started
+from tests.harness.sim.holding import HeldMessages
+
+SIZE = 8
+
+
+def keys_of(name):
+    return [f"{name}:{number}" for number in range(SIZE)]
+
+
+def increments(keys):
+    return [f"INCR {key}" for key in keys]
+
+
+def in_one_turn(world, node, *pipelines):
+    """The replies to each pipeline, as they come."""
+    clients = [Client(world, node) for _ in pipelines]
+    world.run(5)
+    world.pause(node)
+    replies = [client.send(*lines) for client, lines in zip(clients, pipelines, strict=True)]
+    world.run(5)
+    world.resume(node)
+    return replies
+
+
+def counted(world, name):
+    nodes = world.nodes.values()
+    return sum((node.earlier_counters + node.local.counters)[name] for node in nodes)
+
+
+def test_pipelines_of_one_turn_have_one_commit_and_their_own_replies():
+    world = started(nodes=5)
+    ask(world, "n2", "SET b:3 text")
+
+    a, b, c = in_one_turn(world, "n1", *(increments(keys_of(name)) for name in "abc"))
+    world.run_until(lambda: len(a + b + c) == 3 * SIZE)
+
+    assert "not an integer" in b.pop(3).text
+    assert a + b + c == [1] * (3 * SIZE - 1)
+    assert counted(world, "transactions_committed") == counted(world, "shared_commits") == 1
+
+
+def test_a_locked_key_holds_up_only_its_own_pipeline(monkeypatch):
+    world = started(nodes=5)
+    messages = HeldMessages(world, monkeypatch)
+    messages.holds = lambda to, each: type(each) is m.AcceptRegisters and b"a" in each.keys
+    other = next(key for key in keys_of("b") if {*world.owners(key)} != {*world.owners("a")})
+    Client(world, "n2").send("MULTI", "INCR a", f"INCR {other}", "EXEC")
+    world.run_until(lambda: messages.held)
+    world.pause("n2")
+    messages.holds = lambda to, each: False
+
+    began = world.now_ms
+    held_up, free = in_one_turn(world, "n1", *(increments(keys_of(name)) for name in "bc"))
+    world.run_until(lambda: len(free) == SIZE)
+
+    assert world.now_ms - began < config.INTENT_WAIT_MS / 5 and not held_up
+    world.run_until(lambda: len(held_up) == SIZE)
+    assert free == held_up == [1] * SIZE
+    assert counted(world, "shared_commits_split") == 1
+
+
+def test_a_pipeline_does_not_depend_on_owners_that_it_does_not_use():
+    world = started(nodes=5)
+    names = (f"z{number}" for number in count())
+    spared = (key for key in names if "n5" not in world.owners(key))
+    own = [next(spared) for _ in range(SIZE)]
+
+    a, z = in_one_turn(world, "n1", increments(keys_of("a")), increments(own))
+    world.run_until(lambda: len(a + z) == 2 * SIZE)
+
+    assert counted(world, "transactions_by_record") == 2
+
+
+@pytest.mark.parametrize("seed", [1, 2, *later(*range(3, 61))])
+def test_each_pipeline_counts_once_beside_conflicts_and_crashes(seed, monkeypatch):
+    """Some pipelines also use a key that all have in common."""
+    monkeypatch.setattr(config, "SHARING_PAUSE_MS", 0)
+    world, rng = started(seed, nodes=4 + seed % 3), Random(seed)
+    sent = []
+    for number in range(25):
+        batch = [(f"{number}.{place}", not rng.randrange(5)) for place in range(4)]
+        pipelines = [increments(keys_of(name) + ["common"] * shares) for name, shares in batch]
+        sent += zip(batch, in_one_turn(world, rng.choice(world.names), *pipelines), strict=True)
+        world.run(rng.uniform(0, 10))
+        if not rng.randrange(4):
+            victims = rng.sample(world.names, rng.choice((1, 1, 2)))
+            world.crash(*victims)
+            world.run(rng.choice((5, 600)))
+            world.restart(*victims)
+            world.run(700)
+    world.run(config.QUEUE_MS_MAX)
+
+    applied, counts = 0, []
+    for (name, shares), replies in sent:
+        values = ask(world, "n1", "MGET " + " ".join(keys_of(name)))
+        assert values == sorted(values, key=lambda value: value is None), "not in their order"
+        for reply, value in zip(replies, values, strict=False):
+            assert value in (b"1", None) and (reply != 1 or value == b"1")
+            assert not (value and "TRYAGAIN" in str(reply))
+        applied += shares and values[-1] == b"1"
+        counts += [reply for reply in replies[SIZE:] if isinstance(reply, int)]
+    assert len(counts) == len(set(counts))
+    assert len(counts) <= int(ask(world, "n1", "GET common")) <= applied
+    assert counted(world, "shared_commits")
