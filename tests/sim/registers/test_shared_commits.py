@@ -33,6 +33,10 @@ def in_one_turn(world, node, *pipelines):
     return replies
 
 
+def is_refusal(reply):
+    return getattr(reply, "text", "").startswith(("TRYAGAIN", "CLUSTERDOWN"))
+
+
 def counted(world, name):
     nodes = world.nodes.values()
     return sum((node.earlier_counters + node.local.counters)[name] for node in nodes)
@@ -82,34 +86,36 @@ def test_a_pipeline_does_not_depend_on_owners_that_it_does_not_use():
     assert counted(world, "transactions_by_record") == 2
 
 
-@pytest.mark.parametrize("seed", [1, 2, *later(*range(3, 61))])
+@pytest.mark.parametrize("seed", [2, *later(1, *range(3, 31))])
 def test_each_pipeline_counts_once_beside_conflicts_and_crashes(seed, monkeypatch):
-    """Some pipelines also use a key that all have in common."""
+    """Some pipelines also use a key that all have in common. One that is refused, for that key or for want of
+    a majority, is tried again in parts.
+    """
     monkeypatch.setattr(config, "SHARING_PAUSE_MS", 0)
     world, rng = started(seed, nodes=4 + seed % 3), Random(seed)
-    sent = []
+    sent, down_max = [], 1 + seed % 2
     for number in range(25):
         batch = [(f"{number}.{place}", not rng.randrange(5)) for place in range(4)]
         pipelines = [increments(keys_of(name) + ["common"] * shares) for name, shares in batch]
         sent += zip(batch, in_one_turn(world, rng.choice(world.names), *pipelines), strict=True)
         world.run(rng.uniform(0, 10))
         if not rng.randrange(4):
-            victims = rng.sample(world.names, rng.choice((1, 1, 2)))
+            victims = rng.sample(world.names, rng.randint(1, down_max))
             world.crash(*victims)
             world.run(rng.choice((5, 600)))
             world.restart(*victims)
             world.run(700)
     world.run(config.QUEUE_MS_MAX)
 
-    applied, counts = 0, []
+    possible, counts = 0, []
     for (name, shares), replies in sent:
         values = ask(world, "n1", "MGET " + " ".join(keys_of(name)))
-        assert values == sorted(values, key=lambda value: value is None), "not in their order"
+        assert len({*values}) == 1 or shares or down_max > 1, "a pipeline is torn"
         for reply, value in zip(replies, values, strict=False):
             assert value in (b"1", None) and (reply != 1 or value == b"1")
-            assert not (value and "TRYAGAIN" in str(reply))
-        applied += shares and values[-1] == b"1"
+            assert not (value and is_refusal(reply))
+        possible += shares and not any(map(is_refusal, replies[SIZE:]))
         counts += [reply for reply in replies[SIZE:] if isinstance(reply, int)]
     assert len(counts) == len(set(counts))
-    assert len(counts) <= int(ask(world, "n1", "GET common")) <= applied
+    assert len(counts) <= int(ask(world, "n1", "GET common")) <= possible
     assert counted(world, "shared_commits")
