@@ -91,7 +91,9 @@ class RecordCommits:
             return False
         if local.caches.budgets and any(map(local.caches.has, keys)):
             return False
-        if local.contention.keys and any(map(local.contention.takes_locks, keys)):
+        if local.contention.keys and any(
+            local.contention.takes_locks(key, local.now) for key in keys
+        ):
             return False
         if not (routes.pending or local.peers.full):
             return True

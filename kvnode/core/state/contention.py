@@ -23,8 +23,8 @@ class ContendedKey(Struct, gc=False):
     """Whether a script or a transaction on several keys has used it here."""
     quick_owners: Collection[NodeId] = ()
     """At a node that does not own it: the owners that were quick to answer when a write was outbid."""
-    takes_locks: bool = False
-    """Whether a commit by a record was outbid here after it had staged."""
+    locks_until: Millis = 0
+    """Set when a commit by a record was outbid here after it had staged."""
 
 
 class Contention:
@@ -64,11 +64,11 @@ class Contention:
         """Others have aborted a commit by a record. The next would pay for that, and for locks as well."""
         self.mark(key, now)
         if key in self.keys:
-            self.keys[key].takes_locks = True
+            self.keys[key].locks_until = now + config.CONTENDED_MS
 
-    def takes_locks(self, key: bytes) -> bool:
+    def takes_locks(self, key: bytes, now: Millis) -> bool:
         """Whether the transactions on a key had better not try a record."""
-        return key in self.keys and self.keys[key].takes_locks
+        return key in self.keys and now < self.keys[key].locks_until
 
     def quick_owners(self, key: bytes) -> Collection[NodeId]:
         """The owners to which the writes of a key are best forwarded, if any are known."""
