@@ -339,9 +339,7 @@ class LoadMeter:
             last_is_needed=racked and not racks_suffice(members[:-1], copies),
             short_of_space=tuple(r.id for r in reports_of(cluster) if disk_room(r, HEADROOMS) == 0),
             leave_problems=tuple(leave_space_problems(cluster, members[-1].id, HEADROOMS)),
-            slowdown=slowdown(cluster, keeps_groups=ring.keeps_groups)
-            if copies == ring.n
-            else None,
+            slowdown=slowdown(cluster) if copies == ring.n else None,
         )
 
 

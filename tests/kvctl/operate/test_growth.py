@@ -84,11 +84,14 @@ def test_only_the_node_beyond_the_copies_is_warned_of(nodes):
     assert not slowdown_warnings(plan_of(cluster.ring, replacement), cluster)
 
 
-def test_pipelines_have_a_cure_of_their_own():
-    cluster = cluster_of(3, counters={RECENT_REQUESTS: 1_000, RECENT_PIPELINED: 900})
+@pytest.mark.parametrize(
+    ("counter", "commands", "warns"),
+    [(RECENT_UNTAGGED, 250, True), (RECENT_UNTAGGED, 240, False), (RECENT_PIPELINED, 1_000, False)],
+)
+def test_a_quarter_of_transactions_gets_the_warning_and_pipelines_do_not(counter, commands, warns):
+    cluster = cluster_of(3, counters={RECENT_REQUESTS: 1_000, counter: commands})
 
-    assert "KV.ORDER keys" in slowdown_warnings(plan_of(cluster.ring, JOIN), cluster)[1]
-    assert not slowdown_warnings(plan_of(cluster.ring, JOIN, keep_groups=True), cluster)
+    assert bool(slowdown_warnings(plan_of(cluster.ring, JOIN), cluster)) == warns
 
 
 def test_the_autoscaler_then_grows_for_data_but_not_for_load():
