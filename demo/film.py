@@ -1,8 +1,9 @@
 """The script of `kvctl demo film`: six scenes, with cues for the console.
 
 Promises: each scene checks its claims, and a caption names each step that leaves a trace on the screen.
-A caption stays true until the next one, and fits into 80 columns. Never: leaves the end of a fault to
-a timer, which would run on during a pause.
+A caption stays true until the next one, and fits into 80 columns. It announces a step as coming, and
+states a result only once the screen shows it. Never: leaves the end of a fault to a timer, which would
+run on during a pause.
 
 The Merkle scenes come last, because their test keys would make the ring of a later scene look uneven.
 """
@@ -18,7 +19,7 @@ from typing import Any
 from kvctl import Client, KvError
 from kvctl.facts import conditions
 from kvctl.operate.look import look
-from kvctl.operate.lostwrites import LOST_KEYS
+from kvctl.operate.lostwrites import KEYS, LOST_KEYS
 from kvctl.render.merkle import paths_of
 from kvctl.scenarios.cues import CAPTION_CELLS_MAX, WATCHED, Cue
 from kvnode.config import Settings
@@ -29,8 +30,8 @@ from .stage import Stage
 
 TITLE = "A short film of the console: replicas, hints, siblings, a join and Merkle repair"
 CLUSTER = ("--no-fronts",)
-BATCHES, BATCH_KEYS = 12, 50
-HINTS_PER_S = 30
+BATCHES, BATCH_KEYS = 8, 75
+HINTS_PER_S = 40
 """Slow enough to watch."""
 MANY_LOST_KEYS = 20_000
 """Enough for a repair of several seconds, and written in a few."""
@@ -110,8 +111,8 @@ def on_each_owner(pattern: str) -> str:
 def replicas(film: Film) -> None:
     """A key, its copies, and its place on the ring."""
     stage, client = film.stage, film.client
-    film.shot("Five real nodes run on this machine. None of them is a leader.", awaits="5 up")
-    caption = "Ann puts milk into a shopping cart. Three nodes keep a replica of it."
+    film.shot("Five real nodes run here. None is a leader.", awaits="5 up")
+    caption = "Ann puts milk into a cart. Three nodes keep a replica."
     film.play(caption, "write('Ann')", on_each_owner("● milk"))
     if not stage.wait("the cart", lambda: any(client.scan("play:", timeout=10))):
         raise SystemExit("the playground has not written its cart")
@@ -123,7 +124,7 @@ def replicas(film: Film) -> None:
         sum(merkle.holds(client, node, film.cart) for node in film.owners) == 3,
     )
     film.play("Both read the cart, Bob through another node.", "read", "Bob via.* get .*milk")
-    caption = f"The cart's key hashes to a place on the ring. Its owners are {owners}."
+    caption = f"Its key hashes to a place on the ring, owned by {owners}."
     film.shot(caption, screen=f"ring /{film.cart}", awaits="→ owners", still=True)
 
 
@@ -132,21 +133,21 @@ def handoff(film: Film) -> None:
     stage, client = film.stage, film.client
     victim = film.owners[1]
     others = [member.id for member in client.admin.ring().members if member.id != victim]
-    caption = f"Now {victim} gets killed. The other nodes soon notice its silence."
+    caption = f"Next, we kill {victim}. The others will need a moment to notice."
     film.run(caption, f"fault kill {victim}")
     film.shot(caption, stage.last_command, awaits=f"{victim} is down")
     missed: dict[bytes, bytes] = {}
-    caption = f"A client writes new keys. Other nodes keep what {victim} misses, as hints."
+    caption = f"A client writes. Others keep what {victim} misses, as hints."
     for batch in range(BATCHES):
         missed |= hints.owned(client, victim, film.write(BATCH_KEYS))
-        film.shot(caption, leads=True, seconds=0.3, awaits="" if batch else "waiting")
+        film.shot(caption, leads=True, seconds=0.2, awaits="" if batch else "waiting")
     count = len(missed)
-    caption = f"The client has written {len(film.written)} keys. {count} hints wait for {victim}."
+    caption = f"After {len(film.written)} writes, {count} hints wait for {victim}."
     stage.claim(f"no write failed while {victim} was dead", bool(missed) and not film.failed_writes)
     film.shot(caption, awaits=f"{count} waiting", still=True)
     if film.is_watched:
         client.admin.ask_each(lambda rid, _: ThrottleHints(rid, HINTS_PER_S), others)
-    caption = f"{victim} restarts and gets its hints: slowed down, and with Merkle repair paused."
+    caption = f"Next, we pause repair and restart {victim}. It will get its hints, slowed down."
     film.shot(caption, f"fault restart {victim}", leads=True)
     hints.restart_without_repair(stage, client, victim)
     is_drained = film.reaches(conditions.hints_drained)
@@ -156,7 +157,7 @@ def handoff(film: Film) -> None:
         and hints.delivered(client) >= count
         and all(merkle.holds(client, victim, key) for key in missed),
     )
-    caption = f"All {count} hints are delivered. Now Merkle repair is switched on again."
+    caption = f"All {count} hints are delivered. Next, we resume repair."
     film.shot(caption, leads=True, awaits=f"{count} of {count} delivered")
     client.admin.ask_each(lambda rid, _: ThrottleHints(rid, Settings().hints_per_s, reset=True))
     hints.pause_repair(client, paused=False)
@@ -170,27 +171,26 @@ def siblings(film: Film) -> None:
     fallback = next(node for node in nodes if node not in film.owners)
     minor = sorted((film.owners[0], fallback))
     major = [node for node in nodes if node not in minor]
-    caption = "The network splits in two. The nodes need a moment to agree on the sides."
+    caption = "Next, we split the network between Ann and Bob. The nodes will notice."
     film.run(caption, f"fault partition {','.join(minor)} --for 1d", screen="ring")
     stage.claim(
         "each side calls the other down",
         stage.wait("the split", lambda: partition.split(client, minor, major)),
     )
-    caption = f"Ann's side has {', '.join(minor)}, and Bob's has {', '.join(major)}."
     film.shot(caption, stage.last_command, screen="ring", awaits="2 sides", seconds=RESULT_S)
-    caption = f"Ann adds eggs. Her side has only one owner of the cart, so {fallback} stands in."
+    caption = f"Ann adds eggs. Her side has only one owner, so {fallback} stands in."
     film.play(caption, "write('Ann')", "● milk,eggs")
     film.play("Bob adds tea on his side. He cannot see Ann's eggs.", "write('Bob')", "● milk,tea")
-    caption = "Now the network heals. Hints and repair bring both writes to all owners."
+    caption = "Next, we heal the network. The writes will spread."
     film.run(caption, "fault heal --all", screen="play")
     film.reaches(conditions.converged)
     stage.claim(
         "both writes are kept, as siblings",
         sorted(partition.seen(client, film.cart, "eventual")) == [b"milk,eggs", b"milk,tea"],
     )
-    caption = "Neither write had seen the other, so each replica keeps both: siblings."
+    caption = "Neither write saw the other, so both stay, as siblings."
     film.shot(caption, screen="play", awaits=on_each_owner(r"●[^\n]*siblings"), still=True)
-    caption = "Bob reads both siblings and merges them. One cart replaces them."
+    caption = "Bob reads the siblings and merges them into one cart."
     film.play(caption, "merge", on_each_owner(r"● milk,\w+,\w+"))
     carts = [sorted(cart.split(b",")) for cart in partition.seen(client, film.cart, "eventual")]
     stage.claim("the merge leaves one cart with all items", carts == [[b"eggs", b"milk", b"tea"]])
@@ -201,12 +201,12 @@ def join(film: Film) -> None:
     stage, client = film.stage, film.client
     old_nodes = [member.id for member in client.admin.ring().members]
     before = {node: hints.owned(client, node, film.written) for node in old_nodes}
-    new = film.run("Now a sixth node starts. It will ask to join.", "node add")["node"]
+    new = film.run("Next, we start a sixth node.", "node add")["node"]
     stage.must("cluster", "join", new)
-    caption = f"The plan for its join: {new} takes some copies from each node."
+    caption = f"The plan: {new} will take some copies from each node."
     film.run(caption, "cluster plan", screen="plan")
     film.shot(caption, stage.last_command, screen="plan", awaits="after", still=True)
-    film.run(f"A commit moves those copies to {new}.", "cluster commit", screen="ring")
+    film.run(f"A commit will move those copies to {new}.", "cluster commit", screen="ring")
     is_ready = film.reaches(conditions.ring_ready) and film.reaches(conditions.converged)
     with stage.client() as fresh:
         moved = hints.owned(fresh, new, film.written)
@@ -218,30 +218,31 @@ def join(film: Film) -> None:
             and all(hints.owned(fresh, n, film.written).keys() <= before[n].keys() for n in before),
         )
         stage.claim_there("every acknowledged write is there", fresh, film.written)
-    caption = f"{new} now has about a sixth of the copies. A check has read the keys back."
+    caption = f"{new} now has about a sixth of the copies."
     film.shot(caption, screen="ring", awaits=f"{new} up")
 
 
 def trees(film: Film) -> None:
     """Writes are lost without a hint, and Merkle trees find them."""
     stage, client = film.stage, film.client
-    caption = f"With repair paused, {merkle.NODE} loses {LOST_KEYS} of many writes. No hint is kept for them."
+    node = merkle.NODE
+    caption = (
+        f"Next, we pause repair. {node} will lose {LOST_KEYS} of {KEYS:,} writes, and get no hints."
+    )
+    film.shot(caption, f"fault lose-writes {node}", leads=True)
     # An exchange during the writes would also send keys that are merely under way.
     hints.pause_repair(client, paused=True)
-    film.shot(caption, f"fault lose-writes {merkle.NODE}", leads=True, awaits="· paused")
-    loss = merkle.lose_writes(stage, merkle.NODE)
-    film.shot(caption, stage.last_command, awaits=" 1 differing", seconds=RESULT_S)
-    caption = "Repair resumes. A replay shows two replicas following the hashes that differ."
-    film.shot(caption, leads=True)
+    loss = merkle.lose_writes(stage, node)
+    caption = "The map has found the loss. Next, we resume repair."
+    film.shot(caption, leads=True, awaits=" 1 differing", seconds=STEP_S)
     hints.pause_repair(client, paused=False)
     trace = merkle.repairing_exchange(stage, client, loss)
     next_loss_at = time.monotonic() + APART_S
     film.shot(caption, leads=True, awaits=f"repaired {trace.keys_repaired} keys")
+    caption = "A replay: two replicas follow only the hashes that differ."
     for _ in range(paths_of(trace)[0].steps):
         film.shot(caption, screen="repair", action="step(1)", leads=True, seconds=STEP_S)
-    caption = (
-        f"{trace.nodes_compared} hashes were enough to find and repair the {LOST_KEYS} lost keys."
-    )
+    caption = f"{trace.nodes_compared} hashes were enough to find the {LOST_KEYS} lost keys."
     drawn = f"{trace.nodes_compared} hashes"
     film.shot(caption, screen="repair", action="step(1)", awaits=drawn, leads=True, still=True)
     merkle.claim_repair(stage, client, loss, trace)
@@ -252,11 +253,16 @@ def large_repair(film: Film) -> None:
     """A node lacks keys in all its partitions, and repair brings them at its usual speed."""
     stage, client, node = film.stage, film.client, merkle.NODE
     caption = (
-        f"Now {node} loses {MANY_LOST_KEYS:,} new keys. Soon its partitions show as differing (×)."
+        f"Next, we pause repair. {node} will lose {MANY_LOST_KEYS:,} keys, and the map will follow."
     )
-    lost = film.run(caption, f"fault lose-writes {node} --keys {MANY_LOST_KEYS}")["lost"]
-    caption = "Merkle repair turns the partitions that differ (×) into equal ones (■)."
-    film.shot(caption, leads=True, awaits=f"{node} lacks keys")
+    command = f"fault lose-writes {node} --keys {MANY_LOST_KEYS}"
+    film.shot(caption, command, leads=True)
+    # Else exchanges would report repairs before the map can tell the loss from writes under way.
+    hints.pause_repair(client, paused=True)
+    lost = stage.must(*command.split())["lost"]
+    caption = "The map has found the loss (×). Once resumed, repair mends it (■)."
+    film.shot(caption, leads=True, awaits=r" [1-9]\d* differing")
+    hints.pause_repair(client, paused=False)
     stage.claim(
         f"all Merkle roots are equal again, after {node} had lost {len(lost):,} keys",
         film.reaches(conditions.converged)

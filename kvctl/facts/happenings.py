@@ -173,6 +173,8 @@ def happenings(events: Iterable[Event]) -> list[Happening]:
             found.append(one)
             if one.state in (UP, DOWN):
                 turns.setdefault(one.about, []).append((one.at_ms, one.state == DOWN))
+            elif type_of(event) is declared.JOIN_REQUESTED:  # its links are still being made
+                turns.setdefault(event.fields["node"], []).append((one.at_ms, False))
         if type_of(event) is declared.PARTITION_REPAIRED:
             repairs.setdefault(at, []).append(event)
     for at, several in repairs.items():

@@ -170,7 +170,9 @@ def plan_view(plan: Plan, found: Cost, way: Progress) -> View:
 def plan_head(plan: Plan, found: Cost) -> tuple[str, ...]:
     """A plan in a few lines: its changes, what moves, what that takes, and what it leaves."""
     what = staged_text(plan) or "nothing staged"
-    volume = "an unknown amount" if found.bytes is None else f"about {size(found.bytes)}"
+    volume = "an unknown amount"
+    if found.bytes is not None:
+        volume = f"about {size(found.bytes)} with keys and metadata"
     time = "" if found.time_s is None else f", in about {span(max(1, round(found.time_s)) * 1000)}"
     more = found.replicas_moved > plan.optimum and not plan.regroup
     best = (

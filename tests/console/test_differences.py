@@ -83,7 +83,7 @@ async def test_the_console_says_why_a_partition_differs_and_when_that_ends() -> 
         (noted(0), "x=", "replicas differ", "nothing is wrong"),
         (noted(0), "==", "equal, but not yet confirmed", "differs"),
         (noted(0, paused=True), "x=", "when you resume it", "overdue"),
-        (Differing(), "x=", "no node has reported that yet", "nothing is wrong"),
+        (Differing(), "x=", "no node calls that a problem yet", "nothing is wrong"),
     ],
 )
 @awaited

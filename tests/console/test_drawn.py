@@ -143,6 +143,16 @@ def test_no_description_of_a_node_covers_the_name_of_a_key() -> None:
     assert " {flight}:12A " in text(ring_lines(scene, RingStyle(91, 27)))
 
 
+def test_the_name_of_a_key_covers_no_description_of_a_node() -> None:
+    """Wherever on the ring the key is."""
+    view = cluster_of(5, 64)
+    for key in (f"a-long-name:{i}" for i in range(40)):
+        picture = text(ring_lines(scene_of(view, key=key.encode()), RingStyle(86, 29)))
+        assert f" {key} " in picture
+        assert all(f"● n{number} up" in picture for number in range(1, 6)), picture
+        assert all(f"◆ owner {number}" in picture for number in range(1, 4)), picture
+
+
 def test_a_node_keeps_its_colour_when_another_leaves() -> None:
     """Otherwise every arc seems to have moved. Names with the same number still differ."""
     view = cluster_of(4, 16)

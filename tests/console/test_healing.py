@@ -177,6 +177,14 @@ def repair_after(polls, blocked=0, **fields):
     return repair
 
 
+def test_the_time_of_a_repair_leaves_out_the_pause_before_it():
+    repair = None
+    for second in range(6):
+        sample = look(report("n1"), at_ms=second * 1_000, partition_states="xx")
+        repair = convergence_after(repair, RING, sample, 0, is_blocked=second <= 3)
+    assert repair.since_ms == 3_000
+
+
 def test_nothing_of_a_cluster_stays_when_another_takes_its_place():
     old = view_of(DRAINING)
     assert old.handoffs and old.windows and len(old.events) > 1

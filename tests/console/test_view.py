@@ -124,6 +124,17 @@ def test_a_split_is_told_by_its_sides() -> None:
     assert [row.state for row in view.rows] == [UP] * 3, "each answers, and its side sees it"
 
 
+def test_a_node_that_has_just_restarted_is_no_split() -> None:
+    """It counts for no quorum until the others have noticed it. If they do not, that is a split."""
+    missed = msgspec.structs.replace(sees(N1, DOWN), silent_ms=20_000)
+    others = report(N2, peers=(missed, sees(N3))), report(N3, peers=(missed, sees(N2)))
+    view = seen(look(report(N1, uptime_ms=300), *others))
+    assert availability_of(view).word == "READ-WRITE"
+    assert view.quorums.one_failure_away == RING.q
+    assert not [t for t in troubles_of(view, WALL) if t.key == "split"]
+    assert availability_of(seen(look(report(N1, uptime_ms=4_000), *others))).word == "SPLIT"
+
+
 def test_without_a_majority_there_is_no_quorum() -> None:
     """One node of three has no quorum, and a put takes two nodes, owners or not."""
     view = seen(look(report(N1, peers=(sees(N2, DOWN), sees(N3, DOWN))), None, None))

@@ -56,7 +56,10 @@ SHOWN = {
     "kvctl get note --siblings": r"^(left\nright|right\nleft)$",
     "kvctl node add": "n6 ",
     "kvctl cluster join n6": "join +n6",
-    "kvctl cluster plan": r"1 in 6 copies moves, all to n6\n128 replicas move, about .*B, in about \d+s",
+    "kvctl cluster plan": (
+        r"1 in 6 copies moves, all to n6\n"
+        r"128 replicas move, about .*B with keys and metadata, in about \d+s"
+    ),
     "kvctl cluster commit": r"\n2 +\w{12} +\d+",
     "kvctl status --watch": "6 of 6 nodes up",
     "kvctl wait ring-ready": "ring-ready +yes",

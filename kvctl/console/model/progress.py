@@ -51,6 +51,7 @@ class Convergence(Struct, frozen=True, kw_only=True):
     """The repair of the partitions that have differed since all were equal."""
 
     since_ms: int
+    """When they began to differ, or when the repair was last blocked before it had done anything."""
     pending: Mapping[int, int] = {}
     """The partitions that differ, or did when their owners last answered -> their stale copies."""
     done: int = 0
@@ -132,6 +133,7 @@ def convergence_after(
     backlog = Backlog(now_ms, done, queues.total(), len(queues), own_queue)
     return replace(
         last,
+        since_ms=now_ms if is_blocked and not (done or last.keys or keys) else last.since_ms,
         pending=pending,
         partitions=last.partitions + len(before.keys() - pending),
         done=done,

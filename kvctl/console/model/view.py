@@ -46,6 +46,8 @@ TRACES_MAX = 100
 STATES = frozenset((EQUAL, DIFFERING, UNKNOWN, SINGLE))
 SINCE_MS_MAX = 3_600_000
 """A fault that claims an older start, or one in the future, starts when it was first seen."""
+RETURN_MS = 3_000
+"""For so long after its start, a node that others still call down is no side of a split."""
 
 
 class NodePoint(Struct, frozen=True, array_like=True, gc=False):
@@ -241,7 +243,7 @@ def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView
         return _blind(view, sample, ring, events)
     report = cluster_report(ring, sample)
     faults = (*sample.faults, *_inside(sample))
-    quorums = quorums_of(ring, sample.reports)
+    quorums = quorums_of(ring, _without_returning(sample.reports))
     hints = tuple(
         sorted(held(report), key=lambda h: (natural_key(h.holder), natural_key(h.hints.owner)))
     )
@@ -284,6 +286,21 @@ def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView
         view.convergence, ring, sample, point.repaired, is_blocked=is_blocked
     )
     return msgspec.structs.replace(after, convergence=convergence)
+
+
+def _without_returning(reports: Sequence[NodeReport | None]) -> list[NodeReport | None]:
+    """Leave out the nodes that have just restarted, while others call them down for a silence that
+    began before that start.
+    """
+    young = {r.id: r.uptime_ms for r in reports if r is not None and r.uptime_ms < RETURN_MS}
+    returning = {
+        peer.node
+        for report in (reports if young else ())
+        if report is not None
+        for peer in report.peers
+        if peer.state == DOWN and peer.node in young and peer.silent_ms > young[peer.node]
+    }
+    return [None if report is None or report.id in returning else report for report in reports]
 
 
 def _new_cluster(ring: Ring, at_ms: int) -> ClusterView:

@@ -245,7 +245,7 @@ class Overview(Page):
         rows = [trouble for trouble in troubles if trouble not in past]
         listed = self.query_one("#troubles", KeyTable)
         if not rows and DIFFERING in self.board.view.partition_states:
-            listed.set_empty("some partitions differ, but no node has reported that yet")
+            listed.set_empty("some partitions differ, but no node calls that a problem yet")
         elif past:
             what = counted(len(past), "earlier incident")
             why = "; ".join(f"{trouble.what}, {trouble.heals}" for trouble in past)

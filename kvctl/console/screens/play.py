@@ -40,7 +40,7 @@ from kvnode.protocol.ring import majority, partition_of
 
 ANN, BOB = play.WRITER_TONES
 POLL_S = 1.0
-OLD_REPLICAS = "Replicas before the last request · asking them again …"
+OLD_REPLICAS = "Replicas, perhaps out of date · asking them again …"
 STEPS_MAX = 50
 VERSIONS_FROM = 45
 """From this height on, the graph of the versions has room beside everything else."""

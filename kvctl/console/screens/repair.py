@@ -92,7 +92,7 @@ PAIR: tuple[TableField[NodeExchange], ...] = (
 )
 COSTS: tuple[TableField[NodeExchange], ...] = (
     TableField("HASHES", lambda e: e.exchange.nodes_compared, count, right=True),
-    TableField("KEYS", lambda e: e.exchange.keys_compared, count, right=True),
+    TableField("KEYS COMPARED", lambda e: e.exchange.keys_compared, count, right=True),
     TableField("REPAIRED", lambda e: e.exchange.keys_repaired, toned(count, "good"), right=True),
     TableField("BYTES", lambda e: e.exchange.bytes_sent, size, right=True, rank=1),
 )

@@ -54,9 +54,18 @@ class Canvas:
 
     def label(self, at: XY, text: str, tone: str, below: int = 0) -> None:
         """Write around a point, or some rows below it, and inside the canvas if that is possible."""
+        self.text(self._columns(at, text).start, int(at[1] // 2) + below, text, tone)
+
+    def is_free(self, at: XY, text: str, below: int) -> bool:
+        """Whether such a label would be inside the canvas, and cover no other text."""
+        row = int(at[1] // 2) + below
+        is_taken = any((x, row) in self._texts for x in self._columns(at, text))
+        return 0 <= row < self.height and not is_taken
+
+    def _columns(self, at: XY, text: str) -> range:
         cells = width_of(clean(text))
         x = max(0, min(round(at[0] - cells / 2), self.width - cells))
-        self.text(x, int(at[1] // 2) + below, text, tone)
+        return range(x, x + cells)
 
     def lines(self) -> list[Line]:
         """The picture."""

@@ -39,6 +39,8 @@ MARGIN = 2
 CARD = 14
 """The width of the text beside the ring that describes a node."""
 NAME_MAX = 8
+NAME_SHIFTS = 0, -1, 1, -2, 2, -3, 3
+"""The rows by which the name of a key may move, so that it covers no description of a node."""
 NAME_ROOM_MIN = 4
 """With fewer cells for each node, a ring beside a table has dots in place of names."""
 ARC_PIXELS_MIN = 2.3
@@ -105,12 +107,12 @@ def ring_lines(scene: RingScene, style: RingStyle) -> list[Line]:
         if len(circles) == 1:
             _cuts(canvas, scene, circle)
         _hints(canvas, scene, circle, style.phase)
-        if cards:  # first, so that they do not cover the name of the key
+        if cards:  # first, so that the name of the key can avoid them
             _cards(canvas, scene, circle, way)
         for partition in scene.hot:
             at = circle.at((partition + 0.5) / scene.ring.q, (circle.inner + circle.radius) / 2)
             canvas.label(at, f" ▲ p{partition} ", "ground on warn")
-        _way(canvas, scene, circle, way, style.width // len(circles))
+        _way(canvas, scene, circle, way, style.width // len(circles), has_cards=cards)
         _badges(canvas, scene, circle, style, notes=None if cards else way)
         if (
             not cards
@@ -281,7 +283,15 @@ def _hints(canvas: Canvas, scene: RingScene, circle: Circle, phase: int) -> None
             canvas.line(start, end, "warn/80", every=2)
 
 
-def _way(canvas: Canvas, scene: RingScene, circle: Circle, way: Sequence[Stop], width: int) -> None:
+def _way(
+    canvas: Canvas,
+    scene: RingScene,
+    circle: Circle,
+    way: Sequence[Stop],
+    width: int,
+    *,
+    has_cards: bool,
+) -> None:
     """Mark the key, and join its place to the nodes that a write goes to. The name of the key stays
     within the `width` that this ring has.
     """
@@ -308,7 +318,10 @@ def _way(canvas: Canvas, scene: RingScene, circle: Circle, way: Sequence[Stop], 
     x += math.sin(turn * math.tau) * (width_of(name) / 2 + 1)
     leeway = max(0, (width - width_of(name)) // 2 - 3)
     x = min(max(x, circle.x - leeway), circle.x + leeway) if width < canvas.width else x
-    canvas.label((x, min(max(y, 0), 2 * canvas.height - 1)), f" {name} ", "ground on plain")
+    at, text = (x, min(max(y, 0), 2 * canvas.height - 1)), f" {name} "
+    shifts = NAME_SHIFTS if has_cards else ()
+    below = next((rows for rows in shifts if canvas.is_free(at, text, rows)), 0)
+    canvas.label(at, text, "ground on plain", below)
 
 
 def _badges(

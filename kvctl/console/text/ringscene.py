@@ -228,7 +228,8 @@ def title_of(scene: RingScene) -> str:
 
 def legend_lines(scene: RingScene) -> list[Line]:
     """What the marks mean that the ring has now."""
-    view, colour = scene.view, scene.colour(scene.selected or scene.nodes[0])
+    first = scene.nodes[0] if scene.partition is None else scene.ring.owner_ids(scene.partition)[0]
+    view, colour = scene.view, scene.colour(scene.selected or first)
     marks = [("██", colour, "an arc of its first owner")]
     if scene.selected:
         colour = colour if scene.selected in scene.live else "bad"

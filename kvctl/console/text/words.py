@@ -69,6 +69,7 @@ WORDS: Mapping[str, Mapping[str, str]] = {
         "path": "one way from the root to keys that differed. A node records up to four.",
         "WAITING": "exchanges that have not begun yet.",
         "HASHES": "how many hashes of the trees were compared, and KEYS, how many keys.",
+        "KEYS COMPARED": "only the keys below hashes that differ, not all of the partition.",
         "REPAIRED": "keys that differed and are equal now.",
         "OLDEST CHECK": "the longest time since any of its partitions was compared.",
         "MISSED": "partitions in which a node is known to have missed a write.",

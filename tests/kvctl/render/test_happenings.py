@@ -8,6 +8,7 @@ from kvctl.render.cluster import events_view
 from kvnode.protocol.events import (
     FAULT_STARTED,
     INCARNATION_RAISED,
+    JOIN_REQUESTED,
     PROCESS_KILLED,
     PROCESS_RESTARTED,
     PROCESS_STALLED,
@@ -49,6 +50,17 @@ def test_a_crash_and_a_return_are_two_lines() -> None:
         ("n3", "liveness", "n3 is down"),
         ("n3", "liveness", "n3 is up"),
     ]
+
+
+def test_the_first_contact_with_a_new_node_is_no_trouble() -> None:
+    """A link that fails later is told."""
+    asked = JOIN_REQUESTED(node="n6", address="127.0.0.1:7006").event(1, AT, NodeId("n1"))
+    first = (
+        told("n1", "avoided", "n6 cannot be reached", 5),
+        told("n1", "heard", "n6 answers again", 90),
+    )
+    later = told("n1", "avoided", "n6 cannot be reached", 20_000)
+    assert [one.event for one in happenings((asked, *first, later))] == [asked, later]
 
 
 def test_in_a_split_nobody_is_called_down_who_is_not() -> None:
