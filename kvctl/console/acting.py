@@ -118,7 +118,7 @@ class ActingApp(KeyInputApp):
                 return page.marked_node
         return ""
 
-    def _renew_keys(self) -> None:
+    def renew_keys(self) -> None:
         hidden = [key for key in (*FAULT_OF_KEY, "traffic", "heal_all") if self._obstacle(key)]
         if hidden != self._hidden and self.screen_stack:
             self._hidden = hidden

@@ -172,9 +172,9 @@ class FilmConsole(Console):
         gap = " " * (self.size.width - line_width(head) - len(note))
         return [(*head, gap, (note, "warn")), ((f" {self.cue.caption}", "bright"),)]
 
-    def _renew_keys(self) -> None:
+    def renew_keys(self) -> None:
         """Until the film is over, only its own keys are shown, and no names of screens."""
-        super()._renew_keys()
+        super().renew_keys()
         pause = "Resume" if self.is_paused else "Pause"
         keys = (("space", pause), ("enter", "Skip ahead"), ("q", "Quit"))
         is_watching = not self.has_controls and self.printer is None

@@ -104,9 +104,9 @@ class ViewingApp(TerminalApp):
             for screen in (self.screen, *self._background_screens):
                 if isinstance(screen, Page):
                     screen.renew()
-            self._renew_keys()
+            self.renew_keys()
 
-    def _renew_keys(self) -> None:
+    def renew_keys(self) -> None:
         """For a subclass whose keys depend on the view."""
 
     def say(self, text: str, tone: str = "plain", *, seconds: float = 0) -> None:

@@ -24,7 +24,7 @@ def go_on(counts, totals):
 
 
 def has_committed_by_record(kvctl):
-    with Client(kvctl("node", "ls").json["nodes"][0]["address"]) as kv:
+    with Client(kvctl("-o", "json", "node", "ls").json["nodes"][0]["address"]) as kv:
         return any(each.counters.get("transactions_by_record") for each in reports(kv).values())
 
 

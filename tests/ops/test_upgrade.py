@@ -195,6 +195,7 @@ def test_five_nodes_of_the_last_release_are_upgraded_under_reads_of_many_keys(tm
     assert all(right)
 
 
+@pytest.mark.slow
 def test_transfers_keep_their_total_while_five_nodes_are_upgraded(tmp_path, kvctl):
     """They take locks, and then commit by a record. In the end one node goes back."""
     old = released(tmp_path / "old", LAST_RELEASE)
@@ -221,6 +222,7 @@ def test_transfers_keep_their_total_while_five_nodes_are_upgraded(tmp_path, kvct
                 lambda: total(fleet.reports(), "transactions_by_record") > 20, START_S
             )
             fleet.install("n1", old)
+            fleet.wait_for(7, old, *[TODAY] * 4)
             more()
         with door(ports[0]) as client:
             assert accounts.total(client) == 0
