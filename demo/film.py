@@ -19,11 +19,12 @@ from typing import Any
 from kvctl import Client, KvError
 from kvctl.facts import conditions
 from kvctl.operate.look import look
-from kvctl.operate.lostwrites import KEYS, LOST_KEYS
+from kvctl.operate.lostwrites import LOST_KEYS
 from kvctl.render.merkle import paths_of
 from kvctl.scenarios.cues import CAPTION_CELLS_MAX, WATCHED, Cue
 from kvnode.config import Settings
 from kvnode.protocol.requests import ClusterReport, ThrottleHints
+from kvnode.protocol.types import decode_record
 
 from . import hints, merkle, partition
 from .stage import Stage
@@ -95,6 +96,12 @@ class Film:
         self.failed_writes += count - len(done)
         self.written |= done
         return done
+
+    def stored_carts(self) -> list[bytes]:
+        """The values that the cart's owners have. A get would show as traffic that nobody makes."""
+        replicas = self.client.admin.explain(self.cart).replicas
+        records = [decode_record(replica.record) for replica in replicas if replica.record]
+        return sorted({version.value or b"" for record in records for version in record})
 
     def reaches(self, problem: Callable[[ClusterReport], str]) -> bool:
         """Wait for a condition of `kvctl wait`."""
@@ -181,18 +188,18 @@ def siblings(film: Film) -> None:
     caption = f"Ann adds eggs. Her side has only one owner, so {fallback} stands in."
     film.play(caption, "write('Ann')", "● milk,eggs")
     film.play("Bob adds tea on his side. He cannot see Ann's eggs.", "write('Bob')", "● milk,tea")
-    caption = "Next, we heal the network. The writes will spread."
+    caption = "Next, we heal the network. The nodes will notice, and share the writes."
     film.run(caption, "fault heal --all", screen="play")
     film.reaches(conditions.converged)
     stage.claim(
         "both writes are kept, as siblings",
-        sorted(partition.seen(client, film.cart, "eventual")) == [b"milk,eggs", b"milk,tea"],
+        film.stored_carts() == [b"milk,eggs", b"milk,tea"],
     )
     caption = "Neither write saw the other, so both stay, as siblings."
     film.shot(caption, screen="play", awaits=on_each_owner(r"●[^\n]*siblings"), still=True)
     caption = "Bob reads the siblings and merges them into one cart."
     film.play(caption, "merge", on_each_owner(r"● milk,\w+,\w+"))
-    carts = [sorted(cart.split(b",")) for cart in partition.seen(client, film.cart, "eventual")]
+    carts = [sorted(cart.split(b",")) for cart in film.stored_carts()]
     stage.claim("the merge leaves one cart with all items", carts == [[b"eggs", b"milk", b"tea"]])
 
 
@@ -217,7 +224,6 @@ def join(film: Film) -> None:
             and 1 / 8 < share < 1 / 5
             and all(hints.owned(fresh, n, film.written).keys() <= before[n].keys() for n in before),
         )
-        stage.claim_there("every acknowledged write is there", fresh, film.written)
     caption = f"{new} now has about a sixth of the copies."
     film.shot(caption, screen="ring", awaits=f"{new} up")
 
@@ -227,7 +233,7 @@ def trees(film: Film) -> None:
     stage, client = film.stage, film.client
     node = merkle.NODE
     caption = (
-        f"Next, we pause repair. {node} will lose {LOST_KEYS} of {KEYS:,} writes, and get no hints."
+        f"Next, we pause repair. {node} will lose {LOST_KEYS} of many writes, and get no hints."
     )
     film.shot(caption, f"fault lose-writes {node}", leads=True)
     # An exchange during the writes would also send keys that are merely under way.
@@ -259,6 +265,8 @@ def large_repair(film: Film) -> None:
     film.shot(caption, command, leads=True)
     # Else exchanges would report repairs before the map can tell the loss from writes under way.
     hints.pause_repair(client, paused=True)
+    # Beside the writes that follow, these reads need no caption of their own.
+    stage.claim_there("every acknowledged write of the film is there", client, film.written)
     lost = stage.must(*command.split())["lost"]
     caption = "The map has found the loss (×). Once resumed, repair mends it (■)."
     film.shot(caption, leads=True, awaits=r" [1-9]\d* differing")

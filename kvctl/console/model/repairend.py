@@ -60,11 +60,17 @@ def _hints_left_ms(view: ClusterView) -> int | None:
     outliers, owed = view.sample.outliers, {held.hints.owner for held in view.hints}
     if not owed or not owed.issuperset((*outliers.lacking, *outliers.differing)):
         return None
+    per_s = hints_per_s(view)
+    return int(1_000 * (view.points[-1].hints or 0) / per_s) if per_s else None
+
+
+def hints_per_s(view: ClusterView) -> float | None:
+    """How fast the hints of all nodes have become fewer since their peak."""
     counts = [(point.hints or 0, point.at_ms) for point in view.points[-RATE_POINTS:]]
     # The delivery began at some time after the peak, so its speed shows only from the next sample on.
-    after_peak = counts[counts.index(max(counts)) + 1 :]
+    after_peak = counts and counts[counts.index(max(counts)) + 1 :]
     if not after_peak:
         return None
     most, then_ms = after_peak[0]
     left, now_ms = counts[-1]
-    return left * (now_ms - then_ms) // (most - left) if most > left else None
+    return 1_000 * (most - left) / (now_ms - then_ms) if most > left and now_ms > then_ms else None

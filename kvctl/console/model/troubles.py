@@ -17,7 +17,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvctl.console.model.history import clock_offset_ms
-from kvctl.console.model.repairend import repair_end
+from kvctl.console.model.repairend import hints_per_s, repair_end
 from kvctl.console.model.sample import GONE, HELD, cluster_report
 from kvctl.console.model.view import ClusterView, NodeRow, fault_name, node_list
 from kvctl.facts.differences import known
@@ -398,9 +398,7 @@ def _hints(view: ClusterView) -> Iterator[Trouble]:
             level=DEGRADED,
             what=f"{count:,} hint{'' if count == 1 else 's'} for {names}",
             why=oldest if together else f"stored on {holders}; {oldest}",
-            heals=_delivery(
-                "" if together else group[0], stored, count, is_new=_has_just_begun(view)
-            ),
+            heals=_delivery(view, "" if together else group[0], stored, count),
             command=("hints", "deliver", *(() if together else group)),
         )
 
@@ -411,11 +409,13 @@ def _has_just_begun(view: ClusterView) -> bool:
     return len(counts) == 3 and 0 < counts[0] == counts[1] > counts[2]
 
 
-def _delivery(owner: str, stored: list[Held], count: int, *, is_new: bool) -> str:
+def _delivery(view: ClusterView, owner: str, stored: list[Held], count: int) -> str:
     """Say when hints are delivered. `owner` is empty if there are several."""
     rate = sum(held.hints.per_s for held in stored)
     is_reachable = any(held.hints.reachable for held in stored)
-    if is_new and is_reachable:
+    if rate > 0 and len(stored) == len(view.hints):  # as the panel of repair has it
+        rate = hints_per_s(view) or rate
+    if is_reachable and _has_just_begun(view):
         return "delivery has begun"
     if rate > 0:
         return f"in {span(ceil(count / rate) * 1000)}, at {rate:,.0f}/s"

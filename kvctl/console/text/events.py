@@ -14,6 +14,7 @@ from kvctl.console.model.view import fault_name, node_list
 from kvctl.console.text.figures import clock
 from kvctl.console.widgets.tones import Line
 from kvctl.facts.happenings import Happening, happening, happenings
+from kvctl.facts.health import span
 from kvnode.protocol.events import PARTITION_REPAIRED, kind_label, type_of
 from kvnode.protocol.eventtype import ERROR, WARNING, render
 from kvnode.protocol.requests import Event
@@ -55,9 +56,12 @@ def _line(one: Happening) -> Line:
     told_by = node_list(one.told_by)
     # What `kvctl` did it has not seen, and who lost whom in a split is in the text.
     known = one.told_by == ("kvctl",) or one.of_split
+    # A line of repairs goes on growing after the time at its beginning.
+    lasted_ms = one.until_ms - one.at_ms if type_of(one.event) is PARTITION_REPAIRED else 0
+    lasted = f", over {span(lasted_ms)}" if lasted_ms >= 1_000 else ""
     return (
         (f"{clock(one.at_ms)} ", "dim"),
         (f"{kind_label(one.kind):<{KIND}.{KIND}} ", "accent"),
-        (event_text(one, with_id=False), event_tone(one)),
+        (event_text(one, with_id=False) + lasted, event_tone(one)),
         ("" if known else f"  {'seen by ' if one.about else ''}{told_by}", "dim"),
     )

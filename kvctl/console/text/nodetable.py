@@ -114,7 +114,7 @@ P99 = NodeField("P99", lambda n: n.row.point.p99_ms, took, right=True)
 HINTS = NodeField(
     "HINTS", lambda n: n.report and n.row.point.hints, toned(count, "warn"), right=True
 )
-SEEN = NodeField("SEEN", lambda n: f"{n.row.seen_by}/{n.row.observers}", right=True)
+SEEN = NodeField("SEEN", lambda n: f"{n.row.seen_by}/{n.row.observers}", right=True, rank=2)
 KEYS = NodeField("KEYS", lambda n: n.report and n.report.keys, count, right=True, rank=2)
 DATA = NodeField("DATA", lambda n: n.report and n.report.value_bytes, size, right=True, rank=4)
 FAULT = NodeField("FAULT", _faults, _note, flex=True, rank=1)
