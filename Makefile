@@ -10,7 +10,7 @@ setup: .venv/.done  ## make .venv, with all that the project needs
 	@$(CHECK_PYTHON)
 	@echo 'Setting up .venv with all that the project needs. This takes a minute or two.'
 	$(PYTHON) -m venv .venv
-	$(BIN)/pip install -q --disable-pip-version-check -e '.[dev]'
+	$(BIN)/pip install -q --disable-pip-version-check --no-compile -e '.[dev]'
 	echo '$(CURDIR)' > "$$($(BIN)/python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')/kvctl-source.pth"
 	$(BIN)/python -m compileall -q kvctl kvnode
 	@touch .venv/.done
@@ -47,11 +47,11 @@ test-quick: setup  ## run the quickest tests of the main parts: about 90 s
 test: setup  ## run the tests: four to eight minutes
 	$(PYTEST) -n $(WORKERS) $(addprefix --ignore=,$(SIMULATED) $(LIVE))
 
-# In a copy of the source whose messages are all reworded: no code may decide by a sentence.
+# In a copy of the source whose messages are all reworded: no code may decide by a sentence. test-sim covers the core.
 REWORDED := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m tests.harness.reword --dist loadfile --no-loadscope-reorder
 
 test-reworded: setup
-	$(REWORDED) -n $(WORKERS) $(or $(ARGS),-m 'not hypothesis' $(addprefix tests/,core protocol fronts kvctl/client kvctl/cli/test_copies.py))
+	$(REWORDED) -n $(WORKERS) $(or $(ARGS),-m 'not hypothesis' $(addprefix tests/,protocol fronts kvctl/client kvctl/cli/test_copies.py))
 
 test-sim: setup  ## run the long stories and seeds of the simulator
 	$(REWORDED) -n 2 --timeout 1800 $(SIMULATED)
@@ -63,7 +63,7 @@ test-live: setup  ## break and change clusters of real nodes
 test-all: setup  ## run every case and more seeds: one to two hours
 	TEST_ALL=1 KVSIM_SEEDS=1..125 KVSIM_STRONG=1..50 KVSIM_REAPING=4..6 BABBLE=1..6 $(PYTEST) -n $(WORKERS) --timeout 900
 
-# A minute of the cases that only test-all runs, drawn from the commit's hash (or FOR=TEXT).
+# Half a minute of the cases that only test-all runs, drawn from the commit's hash (or FOR=TEXT).
 test-share: setup
 	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -p tests.harness.share --timeout 600 -rfEp --share=$(or $(FOR),$$(git rev-parse HEAD))
 

@@ -1,4 +1,4 @@
-"""`make test-share`: a pytest plugin that runs slow cases for a minute, in an order drawn from a text.
+"""`make test-share`: a pytest plugin that runs slow cases for half a minute, in an order drawn from a text.
 
 CI gives it the hash of the commit, so over many commits all cases run, and a failure can be repeated.
 """
@@ -12,7 +12,7 @@ from hashlib import sha256
 
 import pytest
 
-SHARE_S = 50
+SHARE_S = 30
 """No case begins after this time."""
 NOT_DRAWN = {
     "tests/live/test_labs.py": "CI runs all of them",

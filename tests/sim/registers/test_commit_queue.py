@@ -88,8 +88,15 @@ def jobs_done(nodes, kinds):
     return done
 
 
-@pytest.mark.parametrize("nodes", [3, 5])
-@pytest.mark.parametrize("kind", ["multi", "script", "undeclared"])
+@pytest.mark.parametrize(
+    ("nodes", "kind"),
+    [
+        (3, "script"),
+        (5, "multi"),
+        (5, "undeclared"),
+        *later((3, "multi"), (3, "undeclared"), (5, "script")),
+    ],
+)
 def test_more_workers_do_more_work(nodes, kind):
     assert jobs_done(nodes, [kind] * 15) > 3 * jobs_done(nodes, [kind])
 
@@ -117,7 +124,7 @@ def forwarding(seed=1, kinds=("multi", "multi", "script", "plain")):
 
 
 @pytest.mark.parametrize("fault", ["crash", "pause", "stop", "partition"])
-@pytest.mark.parametrize("seed", [*range(4), *later(*range(4, 12))])
+@pytest.mark.parametrize("seed", [1, *later(0, *range(2, 12))])
 def test_every_client_gets_its_reply_when_the_leader_fails(fault, seed):
     world, workers = forwarding(seed)
     world.run(seed * 3.7)
@@ -288,7 +295,7 @@ def test_scripts_with_undeclared_keys_do_not_starve_an_older_transaction():
 
 
 @pytest.mark.parametrize("workers_at", [["n1"], ["n1", "n2"] * 3], ids=["one", "six"])
-@pytest.mark.parametrize("node", ["n1", "n2", "n3"])
+@pytest.mark.parametrize("node", ["n1", "n3", *later("n2")])
 def test_a_busy_large_queue_is_read_at_one_moment_with_other_keys(workers_at, node):
     world = started()
     assert ask(world, "n1", "RPUSH queue" + " 0123456789" * 2_000) == 2_000

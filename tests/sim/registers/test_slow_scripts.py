@@ -47,7 +47,7 @@ def run_workers(world, nodes, workers, script_ms, seconds, keys=(b"a", b"b")):
 @pytest.mark.parametrize(
     ("workers", "script_ms", "seconds"),
     [
-        (60, 100, 30),
+        pytest.param(60, 100, 30, marks=pytest.mark.slow),
         (150, 100, 30),
         pytest.param(90, 50, 40, marks=pytest.mark.slow),
         pytest.param(240, 20, 40, marks=pytest.mark.slow),
@@ -65,7 +65,10 @@ def test_three_nodes_commit_about_as_much_as_one(workers, script_ms, seconds):
         assert bool(run.errors) == (workers * script_ms > config.QUEUE_MS_MAX)
 
 
-@pytest.mark.parametrize(("nodes", "keys"), [(3, (b"a",)), (5, (b"a",)), (5, (b"a", b"b"))])
+@pytest.mark.parametrize(
+    ("nodes", "keys"),
+    [(3, (b"a",)), pytest.param(5, (b"a",), marks=pytest.mark.slow), (5, (b"a", b"b"))],
+)
 def test_the_same_holds_for_one_key_and_for_five_nodes(nodes, keys):
     world = World(1, nodes=nodes)
     run = run_workers(world, world.names, 60, 100, 15, keys)

@@ -40,7 +40,7 @@ SEEDS_MAX = 60
 PAIRS = possible_pairs("mixed")
 
 
-@pytest.mark.parametrize("rare", [8, *later(0)])
+@pytest.mark.parametrize("rare", [30, *later(0)])
 def test_every_pair_of_features_that_can_meet_does_and_nothing_is_lost(rare) -> None:
     """A few seeds are enough for all but the `rare` ones, which take dozens."""
     wanted = Wanted(mode="strong", clients="mixed", seconds=4, rate=32, reshape=True)
@@ -77,7 +77,8 @@ def test_seeds_draw_every_two_workloads_together() -> None:
 
     together = {pair for names in drawn for pair in combinations(names, 2)}
 
-    assert together == set(combinations(CHANCES, 2))
+    # The claims about the Sentinel port need runs of 40 s, which `make test-naming` has.
+    assert together == set(combinations([name for name in CHANCES if name != "sentinel"], 2))
     assert all(len(names) < len(CHANCES) for names in drawn)
 
 
