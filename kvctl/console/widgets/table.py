@@ -346,8 +346,13 @@ class KeyTable(Toned, ScrollView, can_focus=True):
         def needed() -> int:
             return sum(least[i] for i in shown) + GAP * (len(shown) - 1)
 
+        dropped = []
         while len(shown) > 1 and needed() > room:
-            shown.remove(max(shown, key=lambda i: (self._columns[i].rank, i)))
+            dropped.append(max(shown, key=lambda i: (self._columns[i].rank, i)))
+            shown.remove(dropped[-1])
+        # A narrow column may have gone in vain, for a wide one that had to go as well.
+        if len(dropped) > 1 and needed() + GAP + least[dropped[-2]] <= room:
+            shown.add(dropped[-2])
         left = max(0, room - needed())
         for i in sorted(shown):
             if self._columns[i].is_name:
