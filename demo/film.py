@@ -1,7 +1,7 @@
 """The script of `kvctl demo film`: six scenes, with cues for the console.
 
 Promises: each scene checks its claims, and a caption names each step that leaves a trace on the screen.
-A caption stays true until the next one, and fits into 80 columns. It announces a step as coming, and
+A caption stays true until the next one, and fits into 80 columns. It tells a step in the present tense, and
 states a result only once the screen shows it. Never: leaves the end of a fault to a timer, which would
 run on during a pause.
 
@@ -140,7 +140,7 @@ def handoff(film: Film) -> None:
     stage, client = film.stage, film.client
     victim = film.owners[1]
     others = [member.id for member in client.admin.ring().members if member.id != victim]
-    caption = f"Next, we kill {victim}. The others will need a moment to notice."
+    caption = f"We kill {victim}. The others need a moment to notice."
     film.run(caption, f"fault kill {victim}")
     film.shot(caption, stage.last_command, awaits=f"{victim} is down")
     missed: dict[bytes, bytes] = {}
@@ -154,7 +154,7 @@ def handoff(film: Film) -> None:
     film.shot(caption, awaits=f"{count} waiting", still=True)
     if film.is_watched:
         client.admin.ask_each(lambda rid, _: ThrottleHints(rid, HINTS_PER_S), others)
-    caption = f"Next, we pause repair and restart {victim}. It will get its hints, slowed down."
+    caption = f"We pause repair and restart {victim}. Then it gets its hints, slowed down."
     film.shot(caption, f"fault restart {victim}", leads=True)
     hints.restart_without_repair(stage, client, victim)
     is_drained = film.reaches(conditions.hints_drained)
@@ -164,7 +164,7 @@ def handoff(film: Film) -> None:
         and hints.delivered(client) >= count
         and all(merkle.holds(client, victim, key) for key in missed),
     )
-    caption = f"All {count} hints are delivered. Next, we resume repair."
+    caption = f"All {count} hints are delivered, so we can resume repair."
     film.shot(caption, leads=True, awaits=f"{count} of {count} delivered")
     client.admin.ask_each(lambda rid, _: ThrottleHints(rid, Settings().hints_per_s, reset=True))
     hints.pause_repair(client, paused=False)
@@ -178,7 +178,7 @@ def siblings(film: Film) -> None:
     fallback = next(node for node in nodes if node not in film.owners)
     minor = sorted((film.owners[0], fallback))
     major = [node for node in nodes if node not in minor]
-    caption = "Next, we split the network between Ann and Bob. The nodes will notice."
+    caption = "We split the network. The nodes need a moment to notice."
     film.run(caption, f"fault partition {','.join(minor)} --for 1d", screen="ring")
     stage.claim(
         "each side calls the other down",
@@ -188,7 +188,7 @@ def siblings(film: Film) -> None:
     caption = f"Ann adds eggs. Her side has only one owner, so {fallback} stands in."
     film.play(caption, "write('Ann')", "● milk,eggs")
     film.play("Bob adds tea on his side. He cannot see Ann's eggs.", "write('Bob')", "● milk,tea")
-    caption = "Next, we heal the network. The nodes will notice, and share the writes."
+    caption = "We heal the network. Soon the nodes notice, and share the writes."
     film.run(caption, "fault heal --all", screen="play")
     film.reaches(conditions.converged)
     stage.claim(
@@ -208,12 +208,12 @@ def join(film: Film) -> None:
     stage, client = film.stage, film.client
     old_nodes = [member.id for member in client.admin.ring().members]
     before = {node: hints.owned(client, node, film.written) for node in old_nodes}
-    new = film.run("Next, we start a sixth node.", "node add")["node"]
+    new = film.run("We start a sixth node.", "node add")["node"]
     stage.must("cluster", "join", new)
     caption = f"The plan: {new} will take some copies from each node."
     film.run(caption, "cluster plan", screen="plan")
     film.shot(caption, stage.last_command, screen="plan", awaits="after", still=True)
-    film.run(f"A commit will move those copies to {new}.", "cluster commit", screen="ring")
+    film.run(f"A commit of the plan moves those copies to {new}.", "cluster commit", screen="ring")
     is_ready = film.reaches(conditions.ring_ready) and film.reaches(conditions.converged)
     with stage.client() as fresh:
         moved = hints.owned(fresh, new, film.written)
@@ -232,15 +232,14 @@ def trees(film: Film) -> None:
     """Writes are lost without a hint, and Merkle trees find them."""
     stage, client = film.stage, film.client
     node = merkle.NODE
-    caption = (
-        f"Next, we pause repair. {node} will lose {LOST_KEYS} of many writes, and get no hints."
-    )
+    caption = f"We pause repair. Then {node} misses {LOST_KEYS} of many writes, without hints."
     film.shot(caption, f"fault lose-writes {node}", leads=True)
     # An exchange during the writes would also send keys that are merely under way.
     hints.pause_repair(client, paused=True)
     loss = merkle.lose_writes(stage, node)
-    caption = "The map has found the loss. Next, we resume repair."
-    film.shot(caption, leads=True, awaits=" 1 differing", seconds=STEP_S)
+    film.shot("Now one partition differs (×).", awaits=" 1 differing")
+    caption = "We resume repair, which mends it."
+    film.shot(caption, leads=True)
     hints.pause_repair(client, paused=False)
     trace = merkle.repairing_exchange(stage, client, loss)
     next_loss_at = time.monotonic() + APART_S
@@ -258,9 +257,7 @@ def trees(film: Film) -> None:
 def large_repair(film: Film) -> None:
     """A node lacks keys in all its partitions, and repair brings them at its usual speed."""
     stage, client, node = film.stage, film.client, merkle.NODE
-    caption = (
-        f"Next, we pause repair. {node} will lose {MANY_LOST_KEYS:,} keys, and the map will follow."
-    )
+    caption = f"We pause repair. Then {node} misses {MANY_LOST_KEYS:,} new keys, which soon shows."
     command = f"fault lose-writes {node} --keys {MANY_LOST_KEYS}"
     film.shot(caption, command, leads=True)
     # Else exchanges would report repairs before the map can tell the loss from writes under way.
@@ -268,7 +265,7 @@ def large_repair(film: Film) -> None:
     # Beside the writes that follow, these reads need no caption of their own.
     stage.claim_there("every acknowledged write of the film is there", client, film.written)
     lost = stage.must(*command.split())["lost"]
-    caption = "The map has found the loss (×). Once resumed, repair mends it (■)."
+    caption = "Once resumed, repair makes the differing partitions (×) equal (■)."
     film.shot(caption, leads=True, awaits=r" [1-9]\d* differing")
     hints.pause_repair(client, paused=False)
     stage.claim(

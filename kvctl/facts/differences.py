@@ -36,7 +36,7 @@ def known(reports: Iterable[NodeReport]) -> Iterator[Why]:
         found, key=lambda item: (item[0], item[1].id, item[2].peer)
     ):
         lasted_ms = report.wall_ms - one.since_ms
-        since = f", for {span(lasted_ms)}" if lasted_ms >= 1_000 else ""
+        since = f", known for {span(lasted_ms)}" if lasted_ms >= 1_000 else ""
         text = f"{one.peer} differs from {report.id} in partition {partition}{since}: {one.why}"
         yield Why(partition, text, _ends(report, one.peer, partition, one.due_ms))
 

@@ -19,7 +19,7 @@ from kvnode.protocol.reports import Difference
 from tests.harness.kvctl.pilot import Noted, Still, awaited, screen_text
 from tests.harness.kvctl.reports import N1, N2, N3, WALL, cluster, exchange, repair, report, roots
 
-WHY = "n3 differs from n1 in partition 0, for 4s: it did not answer when a key was written"
+WHY = "n3 differs from n1 in partition 0, known for 4s: it did not answer when a key was written"
 
 
 @pytest.fixture(autouse=True)

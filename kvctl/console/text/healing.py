@@ -30,6 +30,8 @@ MARKS = {
 STATE_WORDS = {EQUAL: "equal", DIFFERING: "differing", UNKNOWN: "unknown", SINGLE: "with one copy"}
 BAR_CELLS_MIN, BAR_CELLS_MAX = 6, 40
 NAME_CELLS_MAX = 12
+MARKED_MAX = 8
+"""A repair of more partitions marks none as just repaired."""
 MAP_ROWS_MAX = 4
 
 
@@ -173,7 +175,9 @@ def merkle_lines(view: ClusterView, width: int, height: int, advice: Line) -> li
     if not 0 < map_rows(len(states), width) <= height - 2:
         return [_bar(states, width), legend, result]
     marks, columns = [MARKS[state] for state in states], _map_columns(width)
-    for seen in repairs:
+    # The nodes keep only their last exchanges, which would mark a random part of a large repair.
+    is_large = view.convergence is not None and view.convergence.partitions > MARKED_MAX
+    for seen in () if is_large else repairs:
         if states[seen.trace.partition : seen.trace.partition + 1] == EQUAL:
             marks[seen.trace.partition] = MARKS[REPAIRED]
     if MARKS[REPAIRED] in marks:

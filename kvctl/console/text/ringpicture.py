@@ -29,7 +29,7 @@ from kvctl.console.widgets.tones import Line, fit, width_of
 from kvctl.facts.health import UP, reached, set_bits
 from kvctl.output import show
 from kvctl.render.merkle import counted
-from kvnode.protocol.ring import SLOTS, hash_slot, majority
+from kvnode.protocol.ring import majority
 
 RADIUS_MIN, NAMES_RADIUS_MIN = 7, 11
 SIDE_CELLS_MIN = 24
@@ -297,7 +297,10 @@ def _way(
     """
     if scene.partition is None:
         return
-    turn = hash_slot(scene.key) / SLOTS if scene.key else (scene.partition + 0.5) / scene.ring.q
+    turn = (scene.partition + 0.5) / scene.ring.q
+    if scene.key:  # at the edge of its arc it would seem to belong to the next one
+        arcs = arcs_of(scene, circle.radius)
+        turn = (int(turn * arcs) + 0.5) / arcs
     start, hub = circle.at(turn, circle.inner - 1), (circle.x, circle.y // 2 * 2 + 1)
     # The line to the middle bends through the nearest gap between two nodes.
     gaps = max(1, len(circle.nodes))

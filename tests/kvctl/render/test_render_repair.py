@@ -250,7 +250,7 @@ def test_of_a_partition_that_differs_it_is_said_why_and_what_ends_it() -> None:
     )
     knows = report(N1, roots=roots(), needs_repair=1, differences=(missed,))
     assert converged(cluster(knows, report(N2, roots=roots()), other)) == (
-        "the owners of 1 of 16 partitions differ: n3 differs from n1 in partition 5, for 7s: it "
+        "the owners of 1 of 16 partitions differ: n3 differs from n1 in partition 5, known for 7s: it "
         "missed a write; "
         "n1 compares them in 2s"
     )
