@@ -118,7 +118,7 @@ def on_each_owner(pattern: str) -> str:
 def replicas(film: Film) -> None:
     """A key, its copies, and its place on the ring."""
     stage, client = film.stage, film.client
-    film.shot("Five real nodes run here. None is a leader.", awaits="5 up")
+    film.shot("Five real nodes run, with no leader.", awaits="5 up")
     caption = "Ann puts milk into a cart. Three nodes keep a replica."
     film.play(caption, "write('Ann')", on_each_owner("● milk"))
     if not stage.wait("the cart", lambda: any(client.scan("play:", timeout=10))):
@@ -208,7 +208,7 @@ def join(film: Film) -> None:
     stage, client = film.stage, film.client
     old_nodes = [member.id for member in client.admin.ring().members]
     before = {node: hints.owned(client, node, film.written) for node in old_nodes}
-    new = film.run("We start a sixth node.", "node add")["node"]
+    new = film.run("We start a sixth node, which is no member yet.", "node add")["node"]
     stage.must("cluster", "join", new)
     caption = f"The plan: {new} will take some copies from each node."
     film.run(caption, "cluster plan", screen="plan")
@@ -232,7 +232,7 @@ def trees(film: Film) -> None:
     """Writes are lost without a hint, and Merkle trees find them."""
     stage, client = film.stage, film.client
     node = merkle.NODE
-    caption = f"We pause repair. Then {node} misses {LOST_KEYS} of many writes, without hints."
+    caption = f"We pause repair. Then {node} misses {LOST_KEYS} of many writes, which soon shows."
     film.shot(caption, f"fault lose-writes {node}", leads=True)
     # An exchange during the writes would also send keys that are merely under way.
     hints.pause_repair(client, paused=True)
@@ -265,7 +265,7 @@ def large_repair(film: Film) -> None:
     # Beside the writes that follow, these reads need no caption of their own.
     stage.claim_there("every acknowledged write of the film is there", client, film.written)
     lost = stage.must(*command.split())["lost"]
-    caption = "Once resumed, repair makes the differing partitions (×) equal (■)."
+    caption = "Once resumed, repair makes these partitions (×) equal (■)."
     film.shot(caption, leads=True, awaits=r" [1-9]\d* differing")
     hints.pause_repair(client, paused=False)
     stage.claim(

@@ -18,6 +18,7 @@ from textual.worker import Worker
 from kvctl.console.actions import Action
 from kvctl.console.completion import Completer
 from kvctl.console.model.asker import Asker
+from kvctl.console.model.feeds import Feed
 from kvctl.console.model.view import ClusterView
 from kvctl.console.model.writes import Writes
 from kvctl.console.text.status import State
@@ -35,6 +36,7 @@ class Board(Protocol):
 
     view: ClusterView
     """The cluster as it is shown now."""
+    feed: Feed
     state: State
     """What the console itself is doing."""
     asker: Asker

@@ -108,8 +108,6 @@ class FilmConsole(Console):
             await self.screen.run_action(cue.action)
         if not is_result:
             await self._catch_up(cue.awaits)
-        if cue.action and cue.screen == "play":  # the header must count the hints of this request
-            self.feed.poll_now()
         if cue.still and self.printer is not None:
             self._write_line("\n".join(("", *self._frame(), "")))
         if not cue.last:

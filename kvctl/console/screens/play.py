@@ -96,8 +96,8 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
         """The node of each writer that the user has moved."""
         self._marked = BOB
         self._under_way = 0
-        self._replicas_after: CartStep | None = None
-        """The last request that had ended when the replicas were asked. In a split they answer late."""
+        self._replicas_after: tuple[CartStep | None, bool] = None, False
+        """The `_progress` when the replicas were asked. In a split they answer late."""
 
     def body(self) -> Iterable[Widget]:
         """The writers, their requests, the replicas, the ring and the versions, and what to try."""
@@ -110,13 +110,14 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
         yield Text(id="recipes", classes="frame")
 
     @property
-    def _last_step(self) -> CartStep | None:
-        return self.steps[-1] if self.steps else None
+    def _progress(self) -> tuple[CartStep | None, bool]:
+        """The last request that has ended, and whether hints wait."""
+        return self.steps[-1] if self.steps else None, bool(self.board.view.hints)
 
     def _fetch_replicas(self, client: Client) -> tuple[Cart, KeyDetails]:
-        cart, last = self.cart, self._last_step
+        cart, progress = self.cart, self._progress
         sides = tuple(explain_sides(client, cart.key, cart.db, fallbacks=True))
-        self._replicas_after = last
+        self._replicas_after = progress
         explained = combined(sides)
         return cart, KeyDetails(
             explained=explained,
@@ -237,6 +238,7 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
             await self.board.writes.run(send())
             self._under_way -= 1
             if self.app.is_running:
+                self.board.feed.poll_now()  # the header must count the hints of this request
                 self._ask()
                 self.renew()
 
@@ -320,7 +322,7 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
             drawn = [r for r in why if r.topic in DRAWN or is_register(details.explained)]
             graph = [line for line in why_lines(drawn, versions.size.width) if line]
         stamps = "ballots" if self._mode == STRONG else CLOCKS
-        is_old = bool(self.steps) and self._last_step is not self._replicas_after
+        is_old = bool(self.steps) and self._progress != self._replicas_after
         replicas.entitle(OLD_REPLICAS if is_old else f"Replicas and {stamps}")
         replicas.styles.height = (
             min(max(len(lines), len(self._owners)), self.size.height // 3)
