@@ -16,6 +16,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -88,6 +89,17 @@ def run(
     return Run(done.stdout, trace.read_text())
 
 
+def syncs_of_twenty_turns(tmp_path: Path, durability: str, who: str = "child") -> int:
+    """The syncs of the log beyond those of an open and a close.
+
+    The memtable holds all turns, because the end of a flush syncs the log at every durability.
+    """
+    traced = partial(run, only="log.db-wal", durability=durability, memtable=1_000_000, who=who)
+    idle, busy = traced(tmp_path / "idle", turns=0), traced(tmp_path / "busy", turns=20)
+    assert busy.durable == 20
+    return busy.syncs - idle.syncs
+
+
 def survives(path: Path, durable: int) -> None:
     """On a sound disk, everything reported durable is there, whole."""
     with closing(SqliteEngine(path, "n1", "fsync", FLUSHING)) as engine:
@@ -114,14 +126,7 @@ def died_well(ran: Run, path: Path) -> None:
 
 @needs_strace
 def test_every_acknowledged_turn_was_synced(tmp_path: Path) -> None:
-    """At `fsync`, twenty turns cost at least twenty syncs of the log beyond those of an open and
-    close.
-    """
-    idle = run(tmp_path / "idle", only="log.db-wal", turns=0)
-    busy = run(tmp_path / "busy", only="log.db-wal", turns=20)
-
-    assert busy.durable == 20
-    assert busy.syncs >= idle.syncs + 20
+    assert syncs_of_twenty_turns(tmp_path, "fsync") >= 20
 
 
 @needs_strace
@@ -141,22 +146,14 @@ def test_what_licenses_a_trim_was_synced(durability: str, tmp_path: Path) -> Non
 @needs_strace
 def test_at_durability_os_no_turn_waits_for_a_sync_of_the_log(tmp_path: Path) -> None:
     """The kernel has it: that is what `os` means."""
-    idle = run(tmp_path / "idle", only="log.db-wal", turns=0, durability="os")
-    busy = run(tmp_path / "busy", only="log.db-wal", turns=20, durability="os")
-
-    assert busy.durable == 20
-    assert busy.syncs == idle.syncs
+    assert syncs_of_twenty_turns(tmp_path, "os") == 0
 
 
 @needs_strace
 @pytest.mark.parametrize("durability", ["none", *later("os")])
 def test_promises_and_votes_are_synced_at_every_durability(durability: str, tmp_path: Path) -> None:
     """Others count on them, whatever this node promised its clients."""
-    idle = run(tmp_path / "idle", only="log.db-wal", turns=0, durability=durability, who="voter")
-    busy = run(tmp_path / "busy", only="log.db-wal", turns=20, durability=durability, who="voter")
-
-    assert busy.durable == 20
-    assert busy.syncs >= idle.syncs + 20
+    assert syncs_of_twenty_turns(tmp_path, durability, "voter") >= 20
 
 
 @needs_strace
