@@ -43,6 +43,7 @@ RESULT_S = 2.0
 APART_S = 5.0
 """The console counts two repairs as one if they are closer. Reading the captions takes longer."""
 WITHIN_S = 60.0
+PAUSED = "repair · paused"
 CALM = r"(?s)\A(?!.*(DEGRADED|· paused))"
 """A pattern for an overview that lists no trouble."""
 
@@ -83,9 +84,9 @@ class Film:
         self.shot(caption, command, leads=True, **more)
         return self.stage.must(*command.split())
 
-    def play(self, caption: str, action: str, awaits: str) -> None:
+    def play(self, caption: str, action: str, awaits: str, **more: Any) -> None:
         """Have a writer of the playground make a request."""
-        self.shot(caption, screen="play", action=action, awaits=awaits, seconds=RESULT_S)
+        self.shot(caption, screen="play", action=action, awaits=awaits, **more)
 
     def write(self, count: int) -> dict[bytes, bytes]:
         """Write new keys, and return those that were acknowledged."""
@@ -132,7 +133,7 @@ def replicas(film: Film) -> None:
     )
     film.play("Both read the cart, Bob through another node.", "read", "Bob via.* get .*milk")
     caption = f"Its key hashes to a place on the ring, owned by {owners}."
-    film.shot(caption, screen=f"ring /{film.cart}", awaits="→ owners", still=True)
+    film.shot(caption, screen=f"ring /{film.cart}", awaits="owner 3", still=True)
 
 
 def handoff(film: Film) -> None:
@@ -154,8 +155,9 @@ def handoff(film: Film) -> None:
     film.shot(caption, awaits=f"{count} waiting", still=True)
     if film.is_watched:
         client.admin.ask_each(lambda rid, _: ThrottleHints(rid, HINTS_PER_S), others)
-    caption = f"We pause repair and restart {victim}. Then it gets its hints, slowed down."
-    film.shot(caption, f"fault restart {victim}", leads=True)
+    hints.pause_repair(client, paused=True, timeout=0.5)  # one node is dead
+    caption = f"With repair paused, we restart {victim}. Soon it gets its hints, slowed down."
+    film.shot(caption, f"fault restart {victim}", leads=True, awaits=PAUSED)
     hints.restart_without_repair(stage, client, victim)
     is_drained = film.reaches(conditions.hints_drained)
     stage.claim(
@@ -198,7 +200,7 @@ def siblings(film: Film) -> None:
     caption = "Neither write saw the other, so both stay, as siblings."
     film.shot(caption, screen="play", awaits=on_each_owner(r"●[^\n]*siblings"), still=True)
     caption = "Bob reads the siblings and merges them into one cart."
-    film.play(caption, "merge", on_each_owner(r"● milk,\w+,\w+"))
+    film.play(caption, "merge", on_each_owner(r"● milk,\w+,\w+"), leads=True)
     carts = [sorted(cart.split(b",")) for cart in film.stored_carts()]
     stage.claim("the merge leaves one cart with all items", carts == [[b"eggs", b"milk", b"tea"]])
 
@@ -208,10 +210,10 @@ def join(film: Film) -> None:
     stage, client = film.stage, film.client
     old_nodes = [member.id for member in client.admin.ring().members]
     before = {node: hints.owned(client, node, film.written) for node in old_nodes}
-    new = film.run("We start a sixth node, which is no member yet.", "node add")["node"]
+    new = stage.must("node", "add")["node"]
     stage.must("cluster", "join", new)
-    caption = f"The plan: {new} will take some copies from each node."
-    film.run(caption, "cluster plan", screen="plan")
+    stage.must("cluster", "plan")
+    caption = f"A new node, {new}, waits to join. It will take copies from each node."
     film.shot(caption, stage.last_command, screen="plan", awaits="after", still=True)
     film.run(f"A commit of the plan moves those copies to {new}.", "cluster commit", screen="ring")
     is_ready = film.reaches(conditions.ring_ready) and film.reaches(conditions.converged)
@@ -232,13 +234,13 @@ def trees(film: Film) -> None:
     """Writes are lost without a hint, and Merkle trees find them."""
     stage, client = film.stage, film.client
     node = merkle.NODE
-    caption = f"We pause repair. Then {node} misses {LOST_KEYS} of many writes, which soon shows."
-    film.shot(caption, f"fault lose-writes {node}", leads=True)
     # An exchange during the writes would also send keys that are merely under way.
     hints.pause_repair(client, paused=True)
+    caption = f"With repair paused, we make {node} miss {LOST_KEYS} of many writes. It soon shows."
+    film.shot(caption, f"fault lose-writes {node}", leads=True, awaits=PAUSED)
     loss = merkle.lose_writes(stage, node)
     film.shot("Now one partition differs (×).", awaits=" 1 differing")
-    caption = "We resume repair, which mends it."
+    caption = "Once resumed, repair mends it."
     film.shot(caption, leads=True)
     hints.pause_repair(client, paused=False)
     trace = merkle.repairing_exchange(stage, client, loss)
@@ -249,7 +251,7 @@ def trees(film: Film) -> None:
         film.shot(caption, screen="repair", action="step(1)", leads=True, seconds=STEP_S)
     caption = f"{trace.nodes_compared} hashes were enough to find the {LOST_KEYS} lost keys."
     drawn = f"{trace.nodes_compared} hashes"
-    film.shot(caption, screen="repair", action="step(1)", awaits=drawn, leads=True, still=True)
+    film.shot(caption, screen="repair", action="step(1)", awaits=drawn, still=True)
     merkle.claim_repair(stage, client, loss, trace)
     time.sleep(max(0, next_loss_at - time.monotonic()))
 
@@ -257,11 +259,11 @@ def trees(film: Film) -> None:
 def large_repair(film: Film) -> None:
     """A node lacks keys in all its partitions, and repair brings them at its usual speed."""
     stage, client, node = film.stage, film.client, merkle.NODE
-    caption = f"We pause repair. Then {node} misses {MANY_LOST_KEYS:,} new keys, which soon shows."
-    command = f"fault lose-writes {node} --keys {MANY_LOST_KEYS}"
-    film.shot(caption, command, leads=True)
     # Else exchanges would report repairs before the map can tell the loss from writes under way.
     hints.pause_repair(client, paused=True)
+    caption = f"With repair paused, we make {node} miss {MANY_LOST_KEYS:,} new keys. It soon shows."
+    command = f"fault lose-writes {node} --keys {MANY_LOST_KEYS}"
+    film.shot(caption, command, leads=True, awaits=PAUSED)
     # Beside the writes that follow, these reads need no caption of their own.
     stage.claim_there("every acknowledged write of the film is there", client, film.written)
     lost = stage.must(*command.split())["lost"]

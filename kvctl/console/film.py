@@ -1,8 +1,8 @@
 """The console that shows `kvctl demo film`: it follows the cues of a story, and adds captions.
 
-Promises: each caption stands long enough to be read, unless enter skips it. Space pauses the story
-and the picture. After the last cue the user has the controls, and the console closes if nobody takes
-them. Never: draws anything but the live cluster.
+Promises: each caption waits for its picture, and stands long enough to be read, unless enter skips it.
+Space pauses the story and the picture. After the last cue the user has the controls, and the console
+closes if nobody takes them. Never: draws anything but the live cluster.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import signal
 from collections.abc import Callable
 from time import monotonic
 
+from msgspec.structs import replace
 from textual import events
 
 from kvctl.console.app import Console
@@ -98,9 +99,8 @@ class FilmConsole(Console):
             await self._catch_up(cue.awaits)
         if is_new:
             await self._linger(self._unread_s)
-            self._unread_s = cue.reading_s
-            self._is_skipped = False
-        self.cue = cue
+        # Neither the last caption nor this one would be true while the picture changes.
+        self.cue = replace(cue, caption="") if is_new and not is_result else cue
         if opens:
             await self._open(cue.screen)
         self._renew()
@@ -108,6 +108,9 @@ class FilmConsole(Console):
             await self.screen.run_action(cue.action)
         if not is_result:
             await self._catch_up(cue.awaits)
+        if is_new:
+            self.cue, self._unread_s, self._is_skipped = cue, cue.reading_s, False
+            self._renew()
         if cue.still and self.printer is not None:
             self._write_line("\n".join(("", *self._frame(), "")))
         if not cue.last:

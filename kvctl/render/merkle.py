@@ -113,6 +113,11 @@ def counted(number: int, one: str, many: str = "") -> str:
     return f"{number:,} {one if number == 1 else many or one + 's'}"
 
 
+def rounded(estimate: int) -> int:
+    """A large estimate without the digits that cannot be trusted: 900 for 858, and 1,400 for 1,436."""
+    return round(estimate, 1 - len(str(estimate // 2))) if estimate >= 200 else estimate
+
+
 def cost_text(trace: ExchangeTrace, keys: int) -> str:
     """What the whole exchange compared and sent. `keys`: about how many the partition has."""
     done = f"{trace.keys_repaired:,} repaired, {size(trace.bytes_sent)} in {trace.took_ms:,.0f} ms"
@@ -124,7 +129,7 @@ def cost_text(trace: ExchangeTrace, keys: int) -> str:
         return f"Most keys differed, so next to nothing could be skipped: {done}"
     hashes_compared = counted(trace.nodes_compared, "hash", "hashes")
     few = ", too few to gain by a tree" * (trace.keys_repaired == 1 and keys < trace.nodes_compared)
-    return f"{hashes_compared} compared for about {counted(keys, 'key')}{few}: {done}"
+    return f"{hashes_compared} compared for about {counted(rounded(keys), 'key')}{few}: {done}"
 
 
 def step_text(trace: ExchangeTrace, path: TreePath, step: int) -> str:

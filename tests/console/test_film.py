@@ -86,6 +86,18 @@ async def test_a_result_is_not_told_while_the_picture_lacks_it():
 
 
 @awaited
+async def test_no_caption_stands_while_a_new_screen_lacks_what_it_tells():
+    result = Cue(scene="1/6", caption="Mended", screen="hints", awaits="not on the screen")
+    async with playing(FIRST, result, LAST) as app:
+        await asyncio.sleep(3)
+        text = screen_text(app)
+        assert app.current_mode == "hints"
+        assert FIRST.caption not in text and result.caption not in text
+        await asyncio.sleep(CATCH_UP_S - 1)
+        assert result.caption in screen_text(app)
+
+
+@awaited
 async def test_only_keys_that_work_are_shown():
     async with playing(Cue(scene="1/6", caption="One", seconds=2), LAST) as app:
         text = screen_text(app)

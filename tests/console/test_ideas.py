@@ -125,6 +125,7 @@ def test_the_cost_of_an_exchange_says_when_the_tree_could_save_nothing() -> None
     root = TracedBranch(0, 4096, b"x" * 96, b"y" * 96)
     trace = ExchangeTrace("n1", "n2", 0, 0, 1.0, b"", (root,), (), 49, 2, 1, 500)
     assert cost_text(trace, 2_000).startswith("49 hashes compared for about 2,000 keys: 1 repaired")
+    assert "about 900 keys" in cost_text(trace, 858) and "1,400 keys" in cost_text(trace, 1_436)
     assert "about 25 keys, too few to gain by a tree: 1 repaired" in cost_text(trace, 25)
     assert "next to nothing could be skipped" in cost_text(replace(trace, keys_repaired=20), 25)
     wiped = replace(trace, branches=(replace(root, theirs=bytes(96)),))

@@ -16,7 +16,7 @@ from kvctl.console.widgets.tones import Cell, Line, cut_middle, fit, joined, lin
 from kvctl.facts.handoff import RESULT_MS, Handoff
 from kvctl.facts.roots import DIFFERING, EQUAL, SINGLE, UNKNOWN
 from kvctl.output import natural_key, show
-from kvctl.render.merkle import counted
+from kvctl.render.merkle import counted, rounded
 
 REPAIRED = "+"
 """An equal partition in which keys were repaired in the last minute."""
@@ -242,7 +242,8 @@ def _result(seen: SeenTrace, now_ms: int, width: int) -> Line:
     where = f" in partition {trace.partition}"
     pair = f" ({show(trace.node)}, {show(trace.peer)})"
     cost = f" by {count(trace.nodes_compared)} hashes"
-    among = f" of about {count(seen.keys)}" if seen.keys > trace.keys_repaired else ""
+    about = rounded(seen.keys)
+    among = f" of about {count(about)}" if about > trace.keys_repaired else ""
     ago = (f", {span(max(0, now_ms - seen.ended_ms))} ago", "dim")
     middles = (among + where + pair + cost, where + pair + cost, where + cost, cost, "")
     return first_fitting([(keys, middle, ago) for middle in middles], width)

@@ -355,7 +355,10 @@ def _badges(
         else:
             tone = scene.colour(node)  # that of the arcs which it will take
             canvas.label(at, f"+{name}", tone)
-        hints = scene.hints(node) if circle.inner > 16 else scene.hints(node).partition(" ")[0]
+        hints = scene.hints(node)
+        if hints and circle.inner <= 16:  # a bare number must be the one in the table of nodes
+            kept = scene.rows[node].point.hints
+            hints = count(kept) if kept else ""
         hints = "" if scene.view.quorums.split else hints  # they stand below each side
         note = roles.get(node) or (state if state != UP else hints)
         if notes is not None and room > 7 and note:
@@ -412,7 +415,7 @@ def _card(scene: RingScene, node: str, stop: Stop | None) -> list[list[tuple[str
         lines.append(
             [(f"{scene.hints(node):>{min(CARD - 1, len(scene.hints(node)) + 2)}}", "warn")]
         )
-    gains = sum(taker == node for taker in scene.takers.values())
+    gains = scene.gains(node)
     if gains:
         lines.append([(f"  takes {count(gains)}", "accent")])
     if row is not None and row.current is not None:

@@ -127,6 +127,10 @@ class RingScene:
             return report.member, "accent"
         return ("recovering", "warn") if report is not None and report.recovering else (UP, "good")
 
+    def gains(self, node: str) -> int:
+        """How many partitions a node takes in the move."""
+        return sum(taker == node for taker in self.takers.values())
+
     def hints(self, node: str) -> str:
         """The hints that wait for a node, or else those that it keeps; empty if there are none."""
         row = self.rows.get(node)
@@ -218,7 +222,7 @@ def title_of(scene: RingScene) -> str:
     if scene.takers:
         verb = "to move:" if scene.staged else "moving"
         copies = sum(map(len, scene.ring.owners))
-        parts.append(f"{verb} {count(len(scene.takers))} of {count(copies)} copies")
+        parts.append(f"{verb} {count(len(scene.takers))} of {count(copies)} copies (⠶⠶)")
     if scene.hot and len(parts) == 1:
         parts.append(
             "hot: " + ", ".join(f"p{p} {share:.0%}" for p, share in [*scene.hot.items()][:3])
@@ -258,11 +262,14 @@ def legend_lines(scene: RingScene) -> list[Line]:
 def share_lines(scene: RingScene, width: int) -> list[Line]:
     """A bar for each named node: the partitions of which it is the first owner, and another one."""
     rows = [scene.rows[node] for node in scene.named if node in scene.rows]
-    room, most = max(4, width - 14), max(1, *(row.partitions for row in rows), 0)
+    gains = {row.id: f" +{scene.gains(row.id):,}" for row in rows if scene.gains(row.id)}
+    room = max(4, width - 14 - max(map(len, gains.values()), default=0))
+    most = max(1, *(row.partitions for row in rows), 0)
     lines: list[Line] = [(("partitions: ━ first, ─ others", "dim"),)]
     for row in rows:
         first, owned = (round(number * room / most) for number in (row.primaries, row.partitions))
         tone = scene.colour(row.id)
         bars = (("━" * first, tone), ("─" * (owned - first), tone))
-        lines.append((fit(show(row.id), 8), *bars, f"{row.partitions:>{room - owned + 6},}"))
+        figures = f"{row.partitions:>{room - owned + 6},}", (gains.get(row.id, ""), "accent")
+        lines.append((fit(show(row.id), 8), *bars, *figures))
     return lines
