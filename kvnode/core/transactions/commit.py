@@ -103,7 +103,7 @@ class BatchCommit:
         self._local = local = host.local
         self.members = members
         self.planner = planner = Planner(local, host.tasks, host.evaluator, members)
-        self.is_shared = len(members) > 1 and members[0].shares_commit
+        self.is_shared = members[0].shares_commit
         """Whether its transactions have no key in common. Then it takes no locks (`sharing.py`)."""
         self.claimed: list[bytes] = []
         self.began = now = local.now
@@ -181,7 +181,7 @@ class BatchCommit:
         in_one_trip = routes.two_are_majority and (routes.sole_peers or routes.common_peers(keys))
         records = (yield read) if in_one_trip and self._host.read_list(keys, read.resolve) else None
         is_large = self.planner.batch.input_bytes > self._local.memory.small
-        if is_large and not isinstance(records, list):
+        if is_large and not (self.is_shared or isinstance(records, list)):
             records = yield from self._read_twice(keys)
             if isinstance(records, Failed) and records.error != Error.INVALID:
                 return records

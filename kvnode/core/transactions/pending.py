@@ -41,7 +41,7 @@ class Pending(Struct, eq=False):
     """Whether nothing but locks may validate it."""
     may_forward: bool = True
     shares_commit: bool = False
-    """Whether it may be in a batch with transactions on other keys (`sharing.py`)."""
+    """Whether it is in a batch with transactions on other keys, or waits to be (`sharing.py`)."""
     number: int = 0
     """Its place in the order of arrival."""
     only_own_keys: bool = True

@@ -125,6 +125,8 @@ class Planner:
             unknown = self._guess(wanted, known, reads)
             if unknown is None:
                 return OUT_OF_MEMORY
+            if self._members[0].shares_commit and has_head(reads):  # its work may take long
+                return BatchPlan(reads)
             if (
                 unknown
                 and not locked

@@ -1,18 +1,46 @@
 """Pipelines that come in one turn share a commit by a record, although they have no key in common.
 
-Promises: each of them uses every member, so none depends on a node that it would not need alone. Never:
-lets a shared batch wait for a lock. If its first attempt has no effect, each pipeline runs alone.
+Promises: nodes whose failure takes the majority from a key of one pipeline take it from a key of each.
+Never: lets a shared batch wait for a lock or a large collection. If its first attempt has no effect, each
+pipeline runs alone.
 
 See docs/internals/commit-queue.md "Shared commits".
 """
 
 from __future__ import annotations
 
+from functools import reduce
+from itertools import combinations
+from operator import or_
+
 from kvnode import config
 from kvnode.core.state.local import Local
+from kvnode.core.state.routes import Routes
 from kvnode.core.transactions.oneround import Stager
 from kvnode.core.transactions.pending import Pending
-from kvnode.protocol.types import Millis
+from kvnode.protocol.ring import majority
+from kvnode.protocol.types import Millis, NodeId
+
+
+class Outages:
+    """The smallest sets of members whose failure takes the majority from some partition of a ring."""
+
+    def __init__(self, routes: Routes) -> None:
+        self.routes = routes
+        bits: dict[tuple[NodeId, ...], int] = {}
+        masks = {}
+        for owners in dict.fromkeys(routes.owners):
+            failing = combinations(sorted(owners), len(owners) - majority(len(owners)) + 1)
+            masks[owners] = sum([bits.setdefault(nodes, 1 << len(bits)) for nodes in failing])
+        self._masks = [masks[owners] for owners in routes.owners]
+        """Partition -> a bit for each set that takes its majority."""
+        self._all = sum(bits.values())
+
+    def all_affect(self, keys: list[bytes]) -> bool:
+        """Whether each set takes the majority from one of these keys."""
+        return (
+            reduce(or_, map(self._masks.__getitem__, self.routes.partitions(keys)), 0) == self._all
+        )
 
 
 class SharedCommits:
@@ -22,6 +50,7 @@ class SharedCommits:
         self._local = local
         self._stage = stage
         self._paused_until: Millis = 0
+        self._outages: Outages | None = None
 
     def suits(self, pending: Pending) -> bool:
         """Whether a pipeline whose keys are free may share a commit."""
@@ -30,8 +59,9 @@ class SharedCommits:
             return False
         if pending.must_lock or pending.has_scripts or 2 * len(keys) > config.SHARED_KEYS_MAX:
             return False
-        owners = {owner for each in routes.partitions(keys) for owner in routes.owners[each]}
-        if len(owners) < len(routes.members):
+        if self._outages is None or self._outages.routes is not routes:
+            self._outages = Outages(routes)
+        if not self._outages.all_affect(keys):
             return False
         return local.paged_keys.hinted.isdisjoint(keys) and self._stage.takes(keys)
 
@@ -52,6 +82,9 @@ class SharedCommits:
                 shared, keys, weight = [], len(first.keys), first.weight
                 result.append(shared)
             shared.append(first)
+        for members in result:
+            if len(members) == 1:
+                members[0].shares_commit = False
         return result
 
     def on_failed(self, members: list[Pending]) -> None:

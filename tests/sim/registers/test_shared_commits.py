@@ -1,17 +1,18 @@
 """Pipelines of one turn share a commit, and none suffers for the keys of another."""
 
-from itertools import count
+from itertools import count, islice
 from random import Random
 
 import pytest
 
 from kvnode import config
+from kvnode.core.transactions.sharing import Outages
 from kvnode.protocol import messages as m
 from tests.harness.cases import later
 from tests.harness.sim.doors import Client, ask, started
 from tests.harness.sim.holding import HeldMessages
 
-SIZE = 8
+SIZE = 32
 
 
 def keys_of(name):
@@ -74,16 +75,70 @@ def test_a_locked_key_holds_up_only_its_own_pipeline(monkeypatch):
     assert counted(world, "shared_commits_split") == 1
 
 
-def test_a_pipeline_does_not_depend_on_owners_that_it_does_not_use():
+def keys_owned(world, prefix, fits, size=SIZE):
+    """Keys whose set of owners fits."""
+    names = (f"{prefix}{number}" for number in count())
+    return list(islice((key for key in names if fits({*world.owners(key)})), size))
+
+
+def test_a_pipeline_does_not_depend_on_a_majority_that_it_does_not_use(monkeypatch):
+    """It has keys on both nodes that die, but none on the two together. The other pipeline's record has."""
     world = started(nodes=5)
-    names = (f"z{number}" for number in count())
-    spared = (key for key in names if "n5" not in world.owners(key))
-    own = [next(spared) for _ in range(SIZE)]
+    dying = {*sorted({*world.owners("a")} - {"n1"})[:2]}
+    spared = keys_owned(world, "z", lambda owners: not dying <= owners)
+    assert {owner for key in spared for owner in world.owners(key)} == {*world.names}
+    messages = HeldMessages(world, monkeypatch)
+    messages.holds = lambda to, each: type(each) is m.AcceptRegisters and b"a" in each.keys
 
-    a, z = in_one_turn(world, "n1", increments(keys_of("a")), increments(own))
-    world.run_until(lambda: len(a + z) == 2 * SIZE)
+    _, replies = in_one_turn(world, "n1", increments(["a", *keys_of("a")]), increments(spared))
+    world.run_until(lambda: messages.held)
+    world.crash(*dying)
+    messages.deliver()
+    world.run_until(lambda: len(replies) == len(spared))
 
-    assert counted(world, "transactions_by_record") == 2
+    assert replies == [1] * len(spared)
+    assert [ask(world, "n1", f"INCR {key}") for key in spared] == [2] * len(spared)
+
+
+def test_large_values_that_stay_unchanged_hold_up_only_their_own_pipeline(monkeypatch):
+    """Alone, such a pipeline reads its keys twice, and waits for their locks."""
+    world = started(nodes=5)
+    large, small = (keys_owned(world, name, lambda owners: "n1" in owners, 40) for name in "bc")
+    for keys, value in ((large, "x" * 9000), (small, "1")):
+        for key in keys:
+            ask(world, "n1", f"SET {key} {value}")
+    world.run(1500)
+    messages = HeldMessages(world, monkeypatch)
+    messages.holds = lambda to, each: type(each) is m.AcceptRegisters and b"a" in each.keys
+    locked = next(key for key in large if {*world.owners(key)} != {*world.owners("a")})
+    Client(world, "n2").send("MULTI", "INCR a", f"APPEND {locked} y", "EXEC")
+    world.run_until(lambda: messages.held)
+    world.pause("n2")
+    messages.holds = lambda to, each: False
+    monkeypatch.setattr(Outages, "all_affect", lambda *_: True)  # n1 has to know all values
+
+    began = world.now_ms
+    _, free = in_one_turn(world, "n1", *([f"SETNX {k} 2" for k in keys] for keys in (large, small)))
+    world.run_until(lambda: len(free) == len(small))
+
+    assert free == [0] * len(small) and world.now_ms - began < config.INTENT_WAIT_MS / 5
+    assert counted(world, "shared_commits_split") == 1
+
+
+@pytest.mark.parametrize("is_owner", [True, False])
+def test_a_large_collection_is_evaluated_only_for_its_own_pipeline(is_owner):
+    world = started(nodes=5)
+    (key,) = keys_owned(world, "list", lambda owners: ("n1" in owners) == is_owner, 1)
+    for _ in range(4):
+        length = ask(world, "n2", f"RPUSH {key}" + f" {'x' * 500}" * 15)
+    world.node("n1").local.paged_keys.hinted.clear()
+
+    pushing = [*increments(keys_of("a")), f"RPUSH {key} y"]
+    a, b = in_one_turn(world, "n1", pushing, increments(keys_of("b")))
+    world.run_until(lambda: len(a + b) == 2 * SIZE + 1)
+
+    assert a == [1] * SIZE + [length + 1] and b == [1] * SIZE
+    assert counted(world, "shared_commits_split") == 1
 
 
 @pytest.mark.parametrize("seed", [2, *later(1, *range(3, 31))])
