@@ -311,17 +311,17 @@ class AntiEntropy:
             row.key not in wanted for row in told.rows
         )  # those we did not list
         exchange.bytes_sent += sum(len(row.key) + len(row.record) for row in told.rows)
-        theirs = {}
+        received = {}
         for row in told.rows:
-            held = self._take_in(exchange, row)
-            if held is not None:
-                theirs[row.key] = held
+            merged = self._take_in(exchange, row)
+            if merged is not None:
+                received[row.key] = merged.blob == row.record
         exchange.registers = exchange.registers or bool(told.registers)
         if self._local.standing.votes(exchange.partition):
             for key in told.registers:
                 self._on_register(key)
                 exchange.tracer.differed(key, "register")
-        self._ship(exchange, told.wanted, theirs)
+        self._ship(exchange, told.wanted, received)
         if not exchange.writing:
             self._outbox.when_durable(self._on_taken_in, exchange.rid)
 
@@ -332,9 +332,7 @@ class AntiEntropy:
             self._go_on(exchange)
 
     def _take_in(self, exchange: Exchange, row: Row) -> Held | None:
-        """Merge a record of the other side. Returns the merge if the other side holds just that,
-        and need not be sent it.
-        """
+        """Merge a record of the other side, and return the result. None if it was skipped."""
         local = self._local
         if local.routes.partition(row.key) != exchange.partition:
             local.ignore("exchange_row")
@@ -355,16 +353,17 @@ class AntiEntropy:
             return None
         exchange.keys_repaired += 1
         exchange.tracer.differed(row.key, "received")
-        return merged if merged.blob == row.record else None
+        return merged
 
     def _ship(
-        self, exchange: Exchange, wanted: tuple[bytes, ...], theirs: dict[bytes, Held]
+        self, exchange: Exchange, wanted: tuple[bytes, ...], received: dict[bytes, bool]
     ) -> None:
+        """received: key -> whether the other side already holds what its merge here gave."""
         local = self._local
         until = local.until(exchange.peer)
         size = 0
         for key in wanted:
-            if key in theirs or local.routes.partition(key) != exchange.partition:
+            if received.get(key) or local.routes.partition(key) != exchange.partition:
                 continue
             if size >= config.EXCHANGE_BYTES_TARGET:
                 exchange.again = True  # the rest will show as a difference once more
@@ -379,7 +378,7 @@ class AntiEntropy:
             exchange.writing.add(rid)
             self._writing[rid] = exchange
             size += len(key) + len(held.blob)
-            exchange.keys_repaired += key not in theirs
+            exchange.keys_repaired += key not in received
             exchange.tracer.differed(key, "sent")
             # An ack, because the record may not be durable here yet.
             self._outbox.ack(

@@ -70,6 +70,16 @@ def test_a_trace_follows_the_hashes_down_to_the_keys_that_were_sent() -> None:
         assert [leaf_of(key.key) for key in path.keys] == [span.start]
 
 
+def test_a_key_that_goes_both_ways_counts_once() -> None:
+    world, partition, first, second = pair()
+    plant(world, first, b"{cart}milk", b"one")
+    plant(world, second, b"{cart}milk", b"other", time=2)
+    repair(world)
+    trace = traces(world, first, partition)[0]
+    assert {key.way for key in trace.keys} == {"sent", "received"}
+    assert trace.keys_repaired == 1
+
+
 def test_equal_roots_do_not_push_out_the_exchange_that_repaired() -> None:
     """Both are kept, and a console that has seen the repair gets only the newer check."""
     world, partition, first, _ = pair()
