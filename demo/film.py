@@ -180,7 +180,7 @@ def siblings(film: Film) -> None:
     fallback = next(node for node in nodes if node not in film.owners)
     minor = sorted((film.owners[0], fallback))
     major = [node for node in nodes if node not in minor]
-    caption = "We split the network. The nodes need a moment to notice."
+    caption = "We split the network. Each node needs a moment to learn who is on its side."
     film.run(caption, f"fault partition {','.join(minor)} --for 1d", screen="ring")
     stage.claim(
         "each side calls the other down",

@@ -44,6 +44,7 @@ EVENTS_MAX = 2_000
 WINDOWS_MAX = 200
 TRACES_MAX = 100
 STATES = frozenset((EQUAL, DIFFERING, UNKNOWN, SINGLE))
+SILENT = "silent"
 SINCE_MS_MAX = 3_600_000
 """A fault that claims an older start, or one in the future, starts when it was first seen."""
 RETURN_MS = 3_000
@@ -128,7 +129,7 @@ class NodeRow(Struct, frozen=True):
     @property
     def shown_state(self) -> str:
         """The state; `silent` for a node that others see up, but that did not report."""
-        return "silent" if self.state == UP and not self.fresh else self.state
+        return SILENT if self.state == UP and not self.fresh else self.state
 
 
 class Window(Struct, frozen=True):

@@ -14,7 +14,7 @@ from rich.cells import cell_len
 
 from kvctl.console.model.replay import Position
 from kvctl.console.model.troubles import CRITICAL, DEGRADED, NOTE, Availability, availability_of
-from kvctl.console.model.view import ClusterView
+from kvctl.console.model.view import SILENT, ClusterView
 from kvctl.console.text.figures import age, clock, count, rate, took, trend
 from kvctl.console.widgets.tones import Cell, Line
 from kvctl.facts.health import DOWN, SUSPECT, UP
@@ -89,8 +89,8 @@ def status_lines(
 
 def _members(view: ClusterView, ring: Ring, context: str) -> list[Part]:
     """The cluster, its nodes by state, its quorums and its ring."""
-    states = [row.state for row in view.rows]
-    away = "".join(f"{states.count(s)} {s} " for s in (SUSPECT, DOWN) if s in states)
+    states = [row.shown_state for row in view.rows]
+    away = "".join(f"{states.count(s)} {s} " for s in (SILENT, SUSPECT, DOWN) if s in states)
     epochs = {row.current.epoch for row in view.rows if row.current is not None}
     sides, copies = view.quorums.sides, max(map(len, ring.owners))
     quorum = majority(copies)
