@@ -132,7 +132,8 @@ class GroupVerdict:
         for transaction in self._transactions:
             words = [word for command in transaction.commands for word in command]
             if not any(self._may_be_eventual(word, transaction.ended) for word in words) or (
-                transaction.writes and not _is_refused_for_mode(transaction)
+                transaction.writes
+                and not (_is_refused_for_mode(transaction) or left_value_alone(transaction))
             ):
                 yield self._dated(transaction)
         converting = [call for run in record.conversions for call in run.calls]
@@ -350,6 +351,16 @@ def _is_unsure(call: Call) -> bool:
 def _is_eventual(call: Call) -> bool:
     """Whether a write was acknowledged in mode `eventual`."""
     return isinstance(call.result, Written) and not call.result.register
+
+
+def left_value_alone(transaction: Transaction) -> bool:
+    """Whether a write says that it found a value, and has changed nothing."""
+    if not isinstance(transaction.told, list) or len(transaction.told) != 1:
+        return False
+    words, reply = transaction.commands[0], transaction.told[0]
+    if words[0] == b"INCR":
+        return isinstance(reply, ErrorReply)
+    return words[0] == b"SET" and words[3:] == (b"NX",) and reply is None
 
 
 def _is_refused_for_mode(transaction: Transaction) -> bool:
