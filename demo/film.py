@@ -141,7 +141,7 @@ def handoff(film: Film) -> None:
     stage, client = film.stage, film.client
     victim = film.owners[1]
     others = [member.id for member in client.admin.ring().members if member.id != victim]
-    caption = f"We kill {victim}. The others need a moment to notice."
+    caption = f"We kill {victim}, and the others soon notice."
     film.run(caption, f"fault kill {victim}")
     film.shot(caption, stage.last_command, awaits=f"{victim} is down")
     missed: dict[bytes, bytes] = {}

@@ -6,6 +6,7 @@ takes a fresh key. Never: writes a key that it has not made; reads unasked, whic
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
@@ -20,7 +21,7 @@ from kvctl.client.errors import KvError
 from kvctl.console.actions import Action
 from kvctl.console.board import Board
 from kvctl.console.keymap import Key, bindings
-from kvctl.console.model.cart import EVENTUAL, MODES, STRONG, Cart, CartStep, Route
+from kvctl.console.model.cart import EVENTUAL, GET, MODES, STRONG, Cart, CartStep, Route
 from kvctl.console.model.sampler import wall_ms
 from kvctl.console.model.view import ClusterView
 from kvctl.console.pollingpage import PollingPage
@@ -40,6 +41,7 @@ from kvnode.protocol.ring import majority, partition_of
 
 ANN, BOB = play.WRITER_TONES
 POLL_S = 1.0
+HINT_CHECKS, HINT_CHECK_S = 10, 0.05
 OLD_REPLICAS = "Replicas, perhaps out of date · asking them again …"
 STEPS_MAX = 50
 VERSIONS_FROM = 45
@@ -111,8 +113,9 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
 
     @property
     def _progress(self) -> tuple[CartStep | None, bool]:
-        """The last request that has ended, and whether hints wait."""
-        return self.steps[-1] if self.steps else None, bool(self.board.view.hints)
+        """The last write that has ended, and whether hints wait."""
+        writes = (step for step in reversed(self.steps) if step.verb != GET)
+        return next(writes, None), bool(self.board.view.hints)
 
     def _fetch_replicas(self, client: Client) -> tuple[Cart, KeyDetails]:
         cart, progress = self.cart, self._progress
@@ -230,6 +233,8 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
             try:
                 if self.app.is_running:  # requests that wait must not keep the console open
                     steps = await self.board.asker.ask(lambda client: request(cart, client, route))
+                    if any(step.story and step.story.hinted for step in steps):
+                        await self._await_hints()
                     self.steps += steps if cart is self.cart else ()
             except KvError as error:
                 self.board.say(f"{writer} cannot connect: {error.message}", "bad")
@@ -238,7 +243,7 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
             await self.board.writes.run(send())
             self._under_way -= 1
             if self.app.is_running:
-                self.board.feed.poll_now()  # the header must count the hints of this request
+                self.board.feed.poll_now()
                 self._ask()
                 self.renew()
 
@@ -246,6 +251,14 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
         self.board.state.held = False
         self.run_worker(in_turn())
         self.renew()
+
+    async def _await_hints(self) -> None:
+        """Let the header count the hints of a request before its line names them."""
+        self.board.feed.poll_now()
+        for _ in range(HINT_CHECKS):
+            if self.board.view.hints:
+                return
+            await asyncio.sleep(HINT_CHECK_S)
 
     def subject(self) -> Action:
         """Return the command that explains the key."""
@@ -317,7 +330,8 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
         graph: list[Line] = []
         if self.answer is not None and self.answer[0] is self.cart:
             details = self.answer[1]
-            lines += play.replica_rows(details, view, replicas.size.width)
+            is_outdated = self._progress[0] is not self._replicas_after[0]
+            lines += play.replica_rows(details, view, replicas.size.width, is_outdated=is_outdated)
             why = reasons(self.cart.key, details.sides, details.wall_ms, details.earlier)
             drawn = [r for r in why if r.topic in DRAWN or is_register(details.explained)]
             graph = [line for line in why_lines(drawn, versions.size.width) if line]

@@ -128,8 +128,13 @@ def log_lines(steps: Sequence[CartStep], width: int, height: int) -> list[Line]:
     return lines
 
 
-def replica_rows(details: KeyDetails, view: ClusterView, width: int) -> list[Line]:
-    """What each owner and each holder of a hint has, with the vector clock of each version."""
+def replica_rows(
+    details: KeyDetails, view: ClusterView, width: int, *, is_outdated: bool
+) -> list[Line]:
+    """What each owner and each holder of a hint has, with the vector clock of each version.
+
+    is_outdated: whether a write has ended since they were asked. Their values are left out then.
+    """
     explained = details.explained
     history = KeyHistory(details.sides, details.wall_ms, details.earlier)
     tones = cells.colours([row.id for row in view.rows])
@@ -148,7 +153,7 @@ def replica_rows(details: KeyDetails, view: ClusterView, width: int) -> list[Lin
     lines: list[Line] = []
     for head, state in zip(heads, replicas.values(), strict=True):
         line: Line = (*head, " " * (indent - line_width(head)))
-        for part in _contents(state, history):
+        for part in [(("asking …", "dim"),)] if is_outdated else _contents(state, history):
             if line_width(line) > indent and line_width((*line, "  ", *part)) > width:
                 lines.append(line)
                 line = (" " * indent,)
