@@ -84,9 +84,12 @@ class Film:
         self.shot(caption, command, leads=True, **more)
         return self.stage.must(*command.split())
 
-    def play(self, caption: str, action: str, awaits: str, **more: Any) -> None:
-        """Have a writer of the playground make a request."""
-        self.shot(caption, screen="play", action=action, awaits=awaits, **more)
+    def play(self, caption: str, action: str, request: str, result: str = "", **more: Any) -> None:
+        """Have a writer of the playground make a request. The caption comes with its line, and the
+        result on the replicas later. Both are patterns.
+        """
+        self.shot(caption, screen="play", action=action, awaits=request, leads=True)
+        self.shot(caption, screen="play", awaits=result, seconds=RESULT_S, **more)
 
     def write(self, count: int) -> dict[bytes, bytes]:
         """Write new keys, and return those that were acknowledged."""
@@ -121,7 +124,7 @@ def replicas(film: Film) -> None:
     stage, client = film.stage, film.client
     film.shot("Five real nodes run, with no leader.", awaits="5 up")
     caption = "Ann puts milk into a cart. Three nodes keep a replica."
-    film.play(caption, "write('Ann')", on_each_owner("● milk"))
+    film.play(caption, "write('Ann')", "put milk ", on_each_owner("● milk"))
     if not stage.wait("the cart", lambda: any(client.scan("play:", timeout=10))):
         raise SystemExit("the playground has not written its cart")
     (film.cart,) = (item.key.decode() for item in client.scan("play:", timeout=10))
@@ -188,8 +191,9 @@ def siblings(film: Film) -> None:
     )
     film.shot(caption, stage.last_command, screen="ring", awaits="2 sides", seconds=RESULT_S)
     caption = f"Ann adds eggs. Her side has only one owner, so {fallback} stands in."
-    film.play(caption, "write('Ann')", "● milk,eggs")
-    film.play("Bob adds tea on his side. He cannot see Ann's eggs.", "write('Bob')", "● milk,tea")
+    film.play(caption, "write('Ann')", "put milk,eggs", "● milk,eggs")
+    caption = "Bob adds tea on his side. He cannot see Ann's eggs."
+    film.play(caption, "write('Bob')", "put milk,tea", "● milk,tea")
     caption = "We heal the network. Soon the nodes notice, and share the writes."
     film.run(caption, "fault heal --all", screen="play")
     film.reaches(conditions.converged)
@@ -200,7 +204,7 @@ def siblings(film: Film) -> None:
     caption = "Neither write saw the other, so both stay, as siblings."
     film.shot(caption, screen="play", awaits=on_each_owner(r"●[^\n]*siblings"), still=True)
     caption = "Bob reads the siblings and merges them into one cart."
-    film.play(caption, "merge", on_each_owner(r"● milk,\w+,\w+"), leads=True)
+    film.play(caption, "merge", "merge milk", on_each_owner(r"● milk,\w+,\w+"), leads=True)
     carts = [sorted(cart.split(b",")) for cart in film.stored_carts()]
     stage.claim("the merge leaves one cart with all items", carts == [[b"eggs", b"milk", b"tea"]])
 
