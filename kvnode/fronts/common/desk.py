@@ -137,6 +137,11 @@ class Desk:
         """Whether the node has been asked anything that it has not answered."""
         return bool(self._asked)
 
+    @property
+    def wait_ms_max(self) -> int:
+        """After so long a stall, writes that have waited are refused even if their client is still there."""
+        return config.FOREVER_MS
+
     def hold(self, messages: list[m.Message]) -> None:
         """These messages of `take` have not reached the node. A later `take` decides on them again."""
         self._held.extendleft(reversed(messages))

@@ -39,7 +39,9 @@ RESPONSES = {
 AUTHORITY = re.compile(rb"^https?://[^/?]*/?", re.IGNORECASE)
 """What comes before the path in the absolute form of a request's target."""
 PARTIQL = (b"ExecuteStatement", b"ExecuteTransaction")
-NOT_BEGUN = ApiError(errors.THROTTLED, "The request had to wait, and its client has left")
+NOT_BEGUN = ApiError(
+    errors.THROTTLED, "The request has waited for too long, or its client has left"
+)
 
 
 class HttpDoor(Struct):
@@ -325,6 +327,11 @@ class HttpDesk(Desk):
     def awaits_answer(self) -> bool:
         """Whether a request is under way."""
         return self.connection.has_begun
+
+    @property
+    def wait_ms_max(self) -> int:
+        """The SDK may have repeated a write through another node, and the receipt of that does not last."""
+        return config.RECEIPT_MS // 2
 
     def stop(self, wall: WallMillis) -> None:
         """The node stops."""

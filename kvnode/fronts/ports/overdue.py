@@ -12,6 +12,8 @@ pipeline is not overdue while its commands are answered. After a gap in that pro
     few unread bytes, and no close   goes on: the close would have fitted in
     many unread bytes                is read ahead, and begins no command until its client is quiet
 
+After a stall of `Desk.wait_ms_max`, a connection with input is abandoned even without a close.
+
 A close waits in the client's kernel behind the bytes for which this node's socket has no room. Reading ahead
 finds it. That ends early if unread bytes take too much memory, and the close is then looked for before each step.
 """
@@ -51,9 +53,11 @@ class OverdueInput:
             client.unread_ms = 0
             self.on_overdue(client)
 
-    def on_overdue(self, client: PortClient) -> None:
+    def on_overdue(self, client: PortClient, stalled_ms: Millis = 0) -> None:
         """Whatever a client has sent may have waited for too long."""
-        if self.has_left(client):
+        if self.has_left(client) or (
+            stalled_ms >= client.desk.wait_ms_max and self._has_input(client)
+        ):
             self._abandon(client)
         elif self._sockets.unread_bytes(client) >= config.HIDES_CLOSE_BYTES:
             client.overdue_bytes = config.READ_AHEAD_BYTES_MAX
@@ -61,16 +65,16 @@ class OverdueInput:
 
     def before_step(self, client: PortClient) -> None:
         """A connection with `overdue_bytes` is served: look for its close."""
-        connection = client.desk.connection
         if self.has_left(client):
             self._abandon(client)
-        elif connection.idle and not (
-            client.withheld
-            or client.backlog
-            or connection.unfinished_bytes
-            or self._sockets.unread_bytes(client)
-        ):
+        elif not (client.withheld or self._has_input(client)):
             client.overdue_bytes = 0
+
+    def _has_input(self, client: PortClient) -> bool:
+        connection = client.desk.connection
+        return not connection.idle or bool(
+            client.backlog or connection.unfinished_bytes or self._sockets.unread_bytes(client)
+        )
 
     def has_left(self, client: PortClient) -> bool:
         """Whether a client is seen to have closed its side."""

@@ -297,7 +297,7 @@ class Ports:
         self._withheld = dict.fromkeys(self._withheld, 0)
         for client in self.clients.values():
             client.progress_at = now
-            self._overdue.on_overdue(client)
+            self._overdue.on_overdue(client, now - since)
         for port in () if self._stopping else self.ports.values():
             self._unaccepted.setdefault(port, since)
 
@@ -489,8 +489,8 @@ class Ports:
         port.connections += 1
         port.accepted += 1
         self._select(client, IN)
-        if now - self._unaccepted.get(port, now) >= config.FRONT_TIMEOUT_MS:
-            self._overdue.on_overdue(client)
+        if (waited_ms := now - self._unaccepted.get(port, now)) >= config.FRONT_TIMEOUT_MS:
+            self._overdue.on_overdue(client, waited_ms)
 
     def _take_in(
         self, client: PortClient, data: bytes, now: Millis, wall: WallMillis

@@ -156,7 +156,7 @@ class SimSockets:
     def close(self, client: PortClient, now: Millis) -> None:
         connection = client.desk.connection
         has_reason = _socket_of(client).ended or connection.listener is not None or self._stopped
-        was_ended = connection.hung_up  # by `fronts/failover.py`
+        was_ended = connection.hung_up or client.desk.abandoned  # by `failover.py` or `overdue.py`
         assert has_reason or was_ended, f"a node sends a client away after {connection.command!r}"
         self._close(_socket_of(client))
 

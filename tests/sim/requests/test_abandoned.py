@@ -204,27 +204,62 @@ def test_the_memcached_port_refuses_it_too(world):
     assert value(world) == b"first"
 
 
-def test_the_dynamodb_port_refuses_it_too(world):
-    def call(operation, body, *, closes):
-        wire, replies, text = world.node("n1").door.connect_http(), [], json.dumps(body)
-        head = f"X-Amz-Target: DynamoDB_20120810.{operation}\r\nContent-Length: {len(text)}"
-        wire.post(f"POST / HTTP/1.1\r\n{head}\r\n\r\n{text}".encode(), replies.append)
-        if closes:
-            wire.hang_up()
-        return replies
+TABLE = {
+    "TableName": "orders",
+    "BillingMode": "PAY_PER_REQUEST",
+    "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+    "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+}
 
-    table = {
-        "TableName": "orders",
-        "BillingMode": "PAY_PER_REQUEST",
-        "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
-        "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
-    }
-    refused = stall(world, LONG_MS, lambda: call("CreateTable", table, closes=True))
+
+def post(world, operation, body, wire=None, *, closes=False):
+    wire, replies, text = wire or world.node("n1").door.connect_http(), [], json.dumps(body)
+    head = f"X-Amz-Target: DynamoDB_20120810.{operation}\r\nContent-Length: {len(text)}"
+    wire.post(f"POST / HTTP/1.1\r\n{head}\r\n\r\n{text}".encode(), replies.append)
+    if closes:
+        wire.hang_up()
+    return replies
+
+
+def tables(world):
     world.run(3_000)
-    listed = call("ListTables", {}, closes=False)
+    listed = post(world, "ListTables", {})
     world.run_until(lambda: listed)
+    return json.loads(listed[0])["TableNames"]
+
+
+def test_the_dynamodb_port_refuses_it_too(world):
+    refused = stall(world, LONG_MS, lambda: post(world, "CreateTable", TABLE, closes=True))
+
+    assert tables(world) == []
     assert b"its client has left" in refused[0]
-    assert json.loads(listed[0])["TableNames"] == []
+
+
+@pytest.mark.parametrize("is_connected", [True, False])
+@pytest.mark.parametrize(("stall_ms", "made"), [(LONG_MS, ["orders"]), (6_000, [])])
+def test_a_dynamodb_write_that_may_outlast_the_receipt_of_its_retry_needs_no_close(
+    world, monkeypatch, is_connected, stall_ms, made
+):
+    monkeypatch.setattr(config, "RECEIPT_MS", 10_000)
+    wire = world.node("n1").door.connect_http() if is_connected else None
+    world.run(10)
+
+    replies = stall(world, stall_ms, lambda: post(world, "CreateTable", TABLE, wire))
+
+    assert tables(world) == made
+    assert (b"ThrottlingException" in replies[0]) == (not made)
+
+
+def test_a_dynamodb_connection_that_was_idle_during_a_long_stall_goes_on(world, monkeypatch):
+    monkeypatch.setattr(config, "RECEIPT_MS", 10_000)
+    wire = world.node("n1").door.connect_http()
+    world.run(10)
+    stall(world, 6_000, list)
+    world.run(3_000)
+
+    post(world, "CreateTable", TABLE, wire)
+
+    assert tables(world) == ["orders"]
 
 
 def test_a_pop_takes_nothing_for_a_client_whose_close_is_behind_unread_bytes():
