@@ -90,7 +90,8 @@ class GroupVerdict:
             yield Violation("serializable", group, text)
         starts = [t.invoked for t in self._transactions] + [c.invoked for c in self._record.calls]
         for backup in () if self._run.restored else self._run.backups_since(min(starts, default=0)):
-            if text := backup_problem(self.history, backup, database_of(group), self._keys):
+            history = [*self.history, *self._refused_beside(backup)]
+            if text := backup_problem(history, backup, database_of(group), self._keys):
                 yield Violation("backup_is_a_moment", group, text)
         for transaction in self._transactions:
             reads = not (transaction.writes or transaction.client.startswith(SCRIPT))
@@ -163,6 +164,14 @@ class GroupVerdict:
                 ended=restored.ended,
             )
 
+    def _refused_beside(self, backup: TimedBackup) -> Iterator[Transaction]:
+        """The native writes that were under way at a backup, which may have them, and failed later."""
+        for call in self._record.calls:
+            is_refused = isinstance(call.result, Failed) and not call.result.maybe_applied
+            is_beside = call.invoked <= backup.ended and (call.replied or 0) >= backup.began
+            if is_refused and is_beside and (write := self._as_strong(call, unknown=True)):
+                yield write
+
     def _merged(self, merge: MergedKey) -> Iterator[Transaction]:
         """A merge as writes of the register. An eventual value goes there if the key has become strong."""
         entry, key = merge.entry, client_key(merge.entry.key)
@@ -199,7 +208,7 @@ class GroupVerdict:
             commands.append((*words, b"%d" % (earliest * (known and self._right_clocks))))
         return replace(transaction, commands=tuple(commands))
 
-    def _as_strong(self, call: Call) -> Transaction | None:
+    def _as_strong(self, call: Call, *, unknown: bool = False) -> Transaction | None:
         """A request as a transaction; None if it has not met the register."""
         request, reply, ended = call.ask, call.result, call.replied or 0
         if isinstance(request, Scan) or not (request.follow or request.mode == STRONG):
@@ -223,7 +232,7 @@ class GroupVerdict:
             return single(client, words, [told], call.invoked, ended)
         # A node that has forwarded a named write may have asked two owners.
         twice = isinstance(reply, Written) and request.author and not self._run.case.calm
-        unknown = twice or _is_unsure(call)
+        unknown = unknown or bool(twice) or _is_unsure(call)
         return single(client, words, UNSURE, call.invoked, ended) if unknown else None
 
     # ---- mode eventual ---------------------------------------------------------------------
