@@ -123,7 +123,7 @@ def replicas(film: Film) -> None:
     """A key, its copies, and its place on the ring."""
     stage, client = film.stage, film.client
     film.shot("Five real nodes run, with no leader.", awaits="5 up")
-    caption = "Ann puts milk into a cart. Three nodes keep a replica."
+    caption = "Ann puts milk into a cart. It goes to three nodes, its owners."
     film.play(caption, "write('Ann')", "put milk ", on_each_owner("● milk"))
     if not stage.wait("the cart", lambda: any(client.scan("play:", timeout=10))):
         raise SystemExit("the playground has not written its cart")

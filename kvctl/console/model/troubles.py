@@ -418,7 +418,7 @@ def _delivery(view: ClusterView, owner: str, stored: list[Held], count: int) -> 
     if is_reachable and _has_just_begun(view):
         return "delivery has begun"
     if rate > 0:
-        return f"in {span(ceil(count / rate) * 1000)}, at {rate:,.0f}/s"
+        return f"in {span(ceil(count / rate) * 1000)}, at about {rate:,.0f}/s"
     if is_reachable:
         return "delivery is starting"
     return f"when {owner} can be reached" if owner else "when reachable"

@@ -42,7 +42,6 @@ from kvnode.protocol.ring import majority, partition_of
 ANN, BOB = play.WRITER_TONES
 POLL_S = 1.0
 HINT_CHECKS, HINT_CHECK_S = 10, 0.05
-OLD_REPLICAS = "Replicas, perhaps out of date · asking them again …"
 STEPS_MAX = 50
 VERSIONS_FROM = 45
 """From this height on, the graph of the versions has room beside everything else."""
@@ -328,16 +327,15 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
         replicas, versions = self.query_one("#replicas", Text), self.query_one("#versions", Text)
         lines: list[Line] = [self.warning] if self.warning else []
         graph: list[Line] = []
+        is_old = bool(self.steps) and self._progress != self._replicas_after
         if self.answer is not None and self.answer[0] is self.cart:
             details = self.answer[1]
-            is_outdated = self._progress[0] is not self._replicas_after[0]
-            lines += play.replica_rows(details, view, replicas.size.width, is_outdated=is_outdated)
+            lines += play.replica_rows(details, view, replicas.size.width, is_outdated=is_old)
             why = reasons(self.cart.key, details.sides, details.wall_ms, details.earlier)
             drawn = [r for r in why if r.topic in DRAWN or is_register(details.explained)]
             graph = [line for line in why_lines(drawn, versions.size.width) if line]
         stamps = "ballots" if self._mode == STRONG else CLOCKS
-        is_old = bool(self.steps) and self._progress != self._replicas_after
-        replicas.entitle(OLD_REPLICAS if is_old else f"Replicas and {stamps}")
+        replicas.entitle(f"Replicas and {stamps}")
         replicas.styles.height = (
             min(max(len(lines), len(self._owners)), self.size.height // 3)
             + replicas.styles.gutter.height

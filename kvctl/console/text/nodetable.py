@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kvctl.console.model.view import ClusterView, NodeRow, fault_name
+from kvctl.console.model.view import SILENT, ClusterView, NodeRow, fault_name
 from kvctl.console.text import cells
 from kvctl.console.text.figures import count, rate, share, size, span, took
 from kvctl.console.widgets.tones import Cell
@@ -114,7 +114,12 @@ P99 = NodeField("P99", lambda n: n.row.point.p99_ms, took, right=True)
 HINTS = NodeField(
     "HINTS", lambda n: n.report and n.row.point.hints, toned(count, "warn"), right=True
 )
-SEEN = NodeField("SEEN", lambda n: f"{n.row.seen_by}/{n.row.observers}", right=True, rank=2)
+SEEN = NodeField(
+    "SEEN",
+    lambda n: f"{n.row.seen_by}/{n.row.observers}" + "?" * (n.row.shown_state == SILENT),
+    right=True,
+    rank=2,
+)
 KEYS = NodeField("KEYS", lambda n: n.report and n.report.keys, count, right=True, rank=2)
 DATA = NodeField("DATA", lambda n: n.report and n.report.value_bytes, size, right=True, rank=4)
 FAULT = NodeField("FAULT", _faults, _note, flex=True, rank=1)

@@ -133,12 +133,14 @@ def replica_rows(
 ) -> list[Line]:
     """What each owner and each holder of a hint has, with the vector clock of each version.
 
-    is_outdated: whether a write has ended since they were asked. Their values are left out then.
+    is_outdated: whether a write or the hints have changed them since they were asked. Then only the
+    owners are listed, without values.
     """
     explained = details.explained
     history = KeyHistory(details.sides, details.wall_ms, details.earlier)
     tones = cells.colours([row.id for row in view.rows])
-    replicas = {state.node: state for state in (*explained.replicas, *explained.hints)}
+    holders = () if is_outdated else explained.hints
+    replicas = {state.node: state for state in (*explained.replicas, *holders)}
     name_cells = widest(map(show, replicas))
     heads: list[Line] = [
         (
@@ -176,7 +178,7 @@ def _contents(state: ReplicaState, history: KeyHistory) -> list[Line]:
         parts.append(((f"● {cut_middle(value, VALUE_CELLS)} ", "bright"), (clock, "accent")))
     parts = parts or [(("no value", "dim"),)]
     if state.node in history.copies and history.missing(state.node):
-        parts.append((("behind", "warn"),))
+        parts.append((("lacks a write", "warn"),))
     elif sum(version in history.live for version in record) > 1:
         parts.append((("siblings", "warn"),))
     return parts

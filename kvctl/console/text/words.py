@@ -19,7 +19,7 @@ COMMON = {
     "FOR IT": "writes that other nodes keep for this one.",
     "P99": "99 of 100 requests were faster. It covers the last second.",
     "ERR/S": "requests that failed, per second: mostly reads that reach too few copies.",
-    "SEEN": "how many of the other nodes see it up: 2/4.",
+    "SEEN": "how many of the other nodes see it up: 2/4. A ? marks a node that is silent here.",
     "PHI": "the suspicion level. From 8 on a node is suspected.",
     "KEYS": "how many keys the node has copies of.",
     "DATA": "the size of their values.",
