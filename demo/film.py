@@ -240,7 +240,7 @@ def trees(film: Film) -> None:
     node = merkle.NODE
     # An exchange during the writes would also send keys that are merely under way.
     hints.pause_repair(client, paused=True)
-    caption = f"With repair paused, we make {node} miss {LOST_KEYS} of many writes. It soon shows."
+    caption = f"With repair paused, a brief fault will make {node} miss {LOST_KEYS} of many writes."
     film.shot(caption, f"fault lose-writes {node}", leads=True, awaits=PAUSED)
     loss = merkle.lose_writes(stage, node)
     film.shot("Now one partition differs (×).", awaits=" 1 differing")
@@ -265,7 +265,9 @@ def large_repair(film: Film) -> None:
     stage, client, node = film.stage, film.client, merkle.NODE
     # Else exchanges would report repairs before the map can tell the loss from writes under way.
     hints.pause_repair(client, paused=True)
-    caption = f"With repair paused, we make {node} miss {MANY_LOST_KEYS:,} new keys. It soon shows."
+    caption = (
+        f"With repair paused, a brief fault will make {node} miss {MANY_LOST_KEYS:,} new keys."
+    )
     command = f"fault lose-writes {node} --keys {MANY_LOST_KEYS}"
     film.shot(caption, command, leads=True, awaits=PAUSED)
     # Beside the writes that follow, these reads need no caption of their own.

@@ -51,7 +51,7 @@ STATES = {
 """The events in which a node reports the state of another one."""
 SUMMARIES = {
     declared.REPAIR_ABORTED: "repair with {node} aborted: {reason}",
-    declared.HINTS_DELIVERED: "hints for {node} were delivered",
+    declared.HINTS_DELIVERED: "a node has delivered its hints for {node}",
 }
 """One line for events that differ only in their figures. While a node is out of reach, there may be
 hundreds of them.
