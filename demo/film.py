@@ -195,7 +195,7 @@ def siblings(film: Film) -> None:
     caption = "Bob adds tea on his side. He cannot see Ann's eggs."
     film.play(caption, "write('Bob')", "put milk,tea", "● milk,tea")
     caption = "We heal the network. Soon the nodes notice, and share the writes."
-    film.run(caption, "fault heal --all", screen="play")
+    film.run(caption, "fault heal --all", screen="ring")
     film.reaches(conditions.converged)
     stage.claim(
         "both writes are kept, as siblings",

@@ -81,6 +81,7 @@ async def test_the_console_says_why_a_partition_differs_and_when_that_ends() -> 
     ("nodes", "states", "said", "unsaid"),
     [
         (noted(0), "x=", "replicas differ", "nothing is wrong"),
+        (noted(0), "=x", "roots of partition", "partition 0"),
         (noted(0), "==", "equal, but not yet confirmed", "differs"),
         (noted(0, paused=True), "x=", "when you resume it", "overdue"),
         (Differing(), "x=", "no node calls that a problem yet", "nothing is wrong"),

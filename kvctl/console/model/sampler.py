@@ -14,6 +14,8 @@ import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
+from itertools import takewhile
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -50,6 +52,8 @@ DIRECT_S = 0.5
 OWN_MS = 50
 """How long those wait for the others: only their own reports are needed."""
 EVENTS_S = 0.3
+LATE_EVENT_MS = 2_000
+"""An event that is dated further behind its report comes from a clock that has jumped."""
 TRACES_A_SAMPLE = 4
 PARTITIONS_A_POLL = 1_024
 """A ring with k times as many partitions has its roots compared in every k-th poll."""
@@ -64,6 +68,11 @@ Post = Callable[[Sample, Ring | None], None]
 def wall_ms() -> int:
     """The current time."""
     return time.time_ns() // 1_000_000
+
+
+def _is_in(report: NodeReport, event: m.Event) -> bool:
+    """False for an event that came just after a report. The next poll gets it, with figures that agree."""
+    return not 0 < event.wall_ms - report.wall_ms < LATE_EVENT_MS
 
 
 def _without_roots(report: NodeReport) -> NodeReport:
@@ -290,6 +299,7 @@ class Poller:
         for node, outcome in outcomes.items():
             if isinstance(outcome, m.EventList):
                 events = [e for e in outcome.events if e.node == node and e.number > after[node]]
+                events = list(takewhile(partial(_is_in, reports[node]), events))
                 found += map(upgraded, events)
                 traces += [trace for trace in outcome.traces if trace.node == node]
                 last = max((e.number for e in events), default=after[node])

@@ -155,6 +155,14 @@ def troubles_of(view: ClusterView, now_ms: int) -> list[Trouble]:
     return sorted(found, key=lambda trouble: LEVELS.index(trouble.level))
 
 
+def _difference(view: ClusterView) -> str:
+    """Name one that the map shows, too. A node remembers a difference until it has compared again."""
+    states = view.partition_states
+    shown = (why for why in known(_current_reports(view)) if states[why.partition] == DIFFERING)
+    first = next(shown, None)
+    return first.text if first else f"the roots of partition {states.index(DIFFERING)} differ"
+
+
 def _rows_of(finding: Finding, view: ClusterView, now_ms: int) -> list[Trouble]:
     """A finding with the time at which it ends. Where that differs by node, each has a row."""
     level = CRITICAL if finding.state == FAIL else DEGRADED
@@ -175,8 +183,9 @@ def _rows_of(finding: Finding, view: ClusterView, now_ms: int) -> list[Trouble]:
             finding = replace(finding, detail=why)
         elif DIFFERING not in states:
             what = "replicas may differ"
-        elif not view.is_repair_paused:
-            heals = repair_end(view)
+        else:
+            finding = replace(finding, detail=_difference(view))
+            heals = heals if view.is_repair_paused else repair_end(view)
     elif finding.rule == "repair age" and finding.state != FAIL and view.is_repair_paused:
         what, heals = "repair is paused", "when you resume it"
     if not rows:

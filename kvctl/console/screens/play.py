@@ -6,7 +6,6 @@ takes a fresh key. Never: writes a key that it has not made; reads unasked, whic
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
@@ -41,7 +40,6 @@ from kvnode.protocol.ring import majority, partition_of
 
 ANN, BOB = play.WRITER_TONES
 POLL_S = 1.0
-HINT_CHECKS, HINT_CHECK_S = 10, 0.05
 STEPS_MAX = 50
 VERSIONS_FROM = 45
 """From this height on, the graph of the versions has room beside everything else."""
@@ -233,7 +231,7 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
                 if self.app.is_running:  # requests that wait must not keep the console open
                     steps = await self.board.asker.ask(lambda client: request(cart, client, route))
                     if any(step.story and step.story.hinted for step in steps):
-                        await self._await_hints()
+                        self.board.state.hinted_ms = self.board.now_ms()
                     self.steps += steps if cart is self.cart else ()
             except KvError as error:
                 self.board.say(f"{writer} cannot connect: {error.message}", "bad")
@@ -250,14 +248,6 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
         self.board.state.held = False
         self.run_worker(in_turn())
         self.renew()
-
-    async def _await_hints(self) -> None:
-        """Let the header count the hints of a request before its line names them."""
-        self.board.feed.poll_now()
-        for _ in range(HINT_CHECKS):
-            if self.board.view.hints:
-                return
-            await asyncio.sleep(HINT_CHECK_S)
 
     def subject(self) -> Action:
         """Return the command that explains the key."""

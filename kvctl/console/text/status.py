@@ -26,6 +26,8 @@ STALE_MS = 2_500
 """Data that is older than this is marked."""
 WIDE = 110
 TONES = {"": "good", NOTE: "good", DEGRADED: "warn", CRITICAL: "bad"}
+HINTS_LAG_MS = 2_500
+"""How long the polls may take to count a new hint. In a split they wait for the other side."""
 
 
 class State(Struct):
@@ -44,6 +46,8 @@ class State(Struct):
     db: int = 0
     table: str | None = None
     """The DynamoDB table that the browser lists in place of the database."""
+    hinted_ms: int = -HINTS_LAG_MS
+    """When a request of the playground last left a hint."""
 
 
 class Part(NamedTuple):
@@ -83,7 +87,7 @@ def status_lines(
     if state.notice:
         second = fitted([Part(0, (f" {state.notice}", "warn"))], [], width)
     else:
-        second = fitted(_figures(view, width), _faults(view), width)
+        second = fitted(_figures(view, width, now_ms - state.hinted_ms), _faults(view), width)
     return [fitted(first, _console(state, view, now_ms), width), second]
 
 
@@ -131,12 +135,14 @@ def _console(state: State, view: ClusterView, now_ms: int) -> list[Part]:
     ]
 
 
-def _figures(view: ClusterView, width: int) -> list[Part]:
+def _figures(view: ClusterView, width: int, hinted_ago_ms: int) -> list[Part]:
     """Throughput, latency, errors and hints, with their last seconds."""
     point, points = view.point, view.points
     bars = 12 if width >= WIDE else 8
     hints = [None if each.hints is None else float(each.hints) for each in points]
-    may_be_more = point.hints is not None and not all(row.fresh for row in view.rows)
+    is_uncounted = not point.hints and hinted_ago_ms < HINTS_LAG_MS
+    is_partial = not all(row.fresh for row in view.rows)
+    may_be_more = point.hints is not None and (is_partial or is_uncounted)
     kept = count(point.hints) + ("+?" if may_be_more else "")
     return [
         Part(0, f" ops/s {rate(point.ops_s)} "),
