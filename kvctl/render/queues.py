@@ -184,7 +184,7 @@ def _group_line(queue: QueueFacts, group: GroupFacts) -> str:
     return (
         f"group {show(backlog.name)} of {show(split_key(queue.key)[1])}: "
         f"backlog {backlog.unfinished} ({empty_in}), lag {backlog.lag}, "
-        f"{backlog.pending} pending{reads}, {consumers}, {group.waiting} waiting"
+        f"{backlog.pending} pending{reads}, {consumers}, {group.waiting} blocked in a read"
     )
 
 
