@@ -69,6 +69,7 @@ APART = {
     ),
     **_apart(Feature.CONSUMER_GROUP, "blocking-pop", "a group needs a stream, which has no pop"),
     **_apart(Feature.CONSUMER_GROUP, "cache", "a cache refuses streams"),
+    **_apart(Feature.RECORD_COMMIT, "cache", "a transaction on a key of a cache takes locks"),
 }
 """The pairs that do not meet, and why."""
 
