@@ -69,7 +69,9 @@ class RootComparison:
         """Partition -> the last root that all its owners had."""
         self.outliers = Outliers()
         self.stale_copies: dict[int, int] = {}
-        """Differing partition -> about how many of its copies have to change. Both as of the last update."""
+        """Differing partition -> about how many of its copies have to change."""
+        self.unsettled = 0
+        """How many partitions count as equal while their roots are not. All three as of the last update."""
 
     def update(self, ring: Ring, reports: Sequence[NodeReport | None], now_ms: int) -> str:
         """Take one report for each member, and return a character for each partition."""
@@ -99,6 +101,7 @@ class RootComparison:
             states.append(state if now_ms - at_ms <= VALID_MS else UNKNOWN)
         self.outliers = self._find_outliers(ring, present, unequal)
         self.stale_copies = {p: self._count_stale(p, hashes) for p, hashes in unequal.items()}
+        self.unsettled = sum(s == EQUAL and p in self._mismatches for p, s in enumerate(states))
         return "".join(states)
 
     def _find_outliers(

@@ -244,3 +244,21 @@ def test_one_differing_partition_and_every_owed_node_show_at_each_size(width, he
     texts = ["".join(map(text_of, line)) for line in lines]
     assert max(map(line_width, lines)) <= width and texts[0].count("×") == 1
     assert all(f"{h.owner}:{h.waiting}" in " ".join(texts) for h in handoffs)
+
+
+@pytest.mark.parametrize(("width", "height"), [(30, 2), (48, 2), (74, 6)])
+def test_the_panel_says_that_equal_partitions_may_differ_until_it_can_tell(width, height):
+    view, comparison = view_of(CALM), RootComparison()
+    ring, last_lines = view.ring, []
+    for number, root in enumerate((b"a", b"b", b"b")):
+        reports = [
+            report(member.id, roots=[RootHash(p, root if place else b"a") for p in range(ring.q)])
+            for place, member in enumerate(ring.members)
+        ]
+        states = comparison.update(ring, reports, number * 1_000)
+        sample = replace(view.sample, partition_states=states, unsettled=comparison.unsettled)
+        last = healing.merkle_lines(replace(view, sample=sample), width, height, ())[-1]
+        last_lines.append("".join(map(text_of, last)))
+    assert ["may differ" in line for line in last_lines] == [False, True, False]
+    assert last_lines[1].startswith(f"{sum(0 in owners for owners in ring.owners)} ")
+    assert len(last_lines[1]) <= width

@@ -68,6 +68,8 @@ class Sample(Struct, frozen=True, kw_only=True):
     """Who stands out in the differing partitions."""
     stale_copies: dict[int, int] = {}
     """Differing partition -> about how many of its copies have to change."""
+    unsettled: int = 0
+    """How many partitions count as equal only because writes under way may explain their roots."""
 
 
 def nonsense(answer: ClusterReport) -> str:

@@ -184,6 +184,7 @@ class Poller:
             partition_states=self._compare_roots(answer.ring, in_order, reported_ms),
             outliers=self._roots.outliers,
             stale_copies=self._roots.stale_copies,
+            unsettled=self._roots.unsettled,
             direct=tuple(node for node in self._silent if node in reports),
             events=events,
             traces=traces,

@@ -33,6 +33,8 @@ NAME_CELLS_MAX = 12
 MARKED_MAX = 8
 """A repair of more partitions marks none as just repaired."""
 MAP_ROWS_MAX = 4
+UNSETTLED_MAX = 8
+"""A poll beside ordinary load meets writes in up to so many partitions, which is not worth a line."""
 
 
 def first_fitting(forms: Sequence[Line], width: int) -> Line:
@@ -200,6 +202,10 @@ def _summary(view: ClusterView, width: int) -> Line:
         took = f" in {span(whole.ended_ms - whole.since_ms + 500)}"
         ago = (f", {span(max(0, view.at_ms - whole.ended_ms))} ago", "dim")
         return first_fitting([(keys, took, ago), (keys, ago)], width)
+    if view.sample.unsettled > UNSETTLED_MAX:
+        number = count(view.sample.unsettled)
+        texts = (f"{number} of these are being written, and may differ", f"{number} may differ")
+        return first_fitting([((text, "warn"),) for text in texts], width)
     if repairs := recent_repairs(view):
         return _result(repairs[-1], view.at_ms, width)
     if set(states) == {SINGLE}:
