@@ -9,6 +9,7 @@ from kvctl.console.model.progress import Backlog, Convergence, convergence_after
 from kvctl.console.model.repairend import repair_end
 from kvctl.console.model.view import Point, advance
 from kvctl.console.text import healing
+from kvctl.console.text.status import HINTS_LAG_MS, State, status_lines
 from kvctl.console.widgets.tones import line_width, text_of
 from kvctl.facts.handoff import RESULT_MS, Handoff, handoffs_after
 from kvctl.facts.roots import (
@@ -262,3 +263,13 @@ def test_the_panel_says_that_equal_partitions_may_differ_until_it_can_tell(width
     assert ["may differ" in line for line in last_lines] == [False, True, False]
     assert last_lines[1].startswith(f"{sum(0 in owners for owners in ring.owners)} ")
     assert len(last_lines[1]) <= width
+
+
+@pytest.mark.parametrize("at", [CALM, DRAINING])
+def test_the_header_may_lack_the_hints_of_a_write_in_the_playground_until_a_poll_has_them(at):
+    view = view_of(at)
+    state, marked = State(hinted_ms=view.at_ms), []
+    for ago_ms in (0, HINTS_LAG_MS):
+        figures = status_lines(state, view, view.at_ms + ago_ms, 120)[1]
+        marked.append("+?" in "".join(map(text_of, figures)))
+    assert marked == [True, False] and bool(view.point.hints) == (at == DRAINING)

@@ -230,7 +230,7 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
             try:
                 if self.app.is_running:  # requests that wait must not keep the console open
                     steps = await self.board.asker.ask(lambda client: request(cart, client, route))
-                    if any(step.story and step.story.hinted for step in steps):
+                    if any(map(self._may_leave_hint, steps)):
                         self.board.state.hinted_ms = self.board.now_ms()
                     self.steps += steps if cart is self.cart else ()
             except KvError as error:
@@ -248,6 +248,11 @@ class Play(PollingPage[tuple[Cart, KeyDetails]]):
         self.board.state.held = False
         self.run_worker(in_turn())
         self.renew()
+
+    def _may_leave_hint(self, step: CartStep) -> bool:
+        """In a split, a hint may be stored after the write was answered."""
+        is_split = len(self.board.view.quorums.sides) > 1
+        return bool(step.story and step.story.hinted) or (is_split and step.verb != GET)
 
     def subject(self) -> Action:
         """Return the command that explains the key."""

@@ -47,7 +47,7 @@ class State(Struct):
     table: str | None = None
     """The DynamoDB table that the browser lists in place of the database."""
     hinted_ms: int = -HINTS_LAG_MS
-    """When a request of the playground last left a hint."""
+    """When a write of the playground last left a hint, or may have."""
 
 
 class Part(NamedTuple):
@@ -140,7 +140,7 @@ def _figures(view: ClusterView, width: int, hinted_ago_ms: int) -> list[Part]:
     point, points = view.point, view.points
     bars = 12 if width >= WIDE else 8
     hints = [None if each.hints is None else float(each.hints) for each in points]
-    is_uncounted = not point.hints and hinted_ago_ms < HINTS_LAG_MS
+    is_uncounted = hinted_ago_ms < HINTS_LAG_MS
     is_partial = not all(row.fresh for row in view.rows)
     may_be_more = point.hints is not None and (is_partial or is_uncounted)
     kept = count(point.hints) + ("+?" if may_be_more else "")
