@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from kvctl.console.model.progress import Backlog, Convergence, convergence_after
 from kvctl.console.model.repairend import repair_end
+from kvctl.console.model.troubles import troubles_of
 from kvctl.console.model.view import Point, advance
 from kvctl.console.text import healing
 from kvctl.console.text.status import HINTS_LAG_MS, State, status_lines
@@ -27,7 +28,7 @@ from kvnode.protocol.orders import HELD_MS, REPAIR_THROTTLE
 from kvnode.protocol.reports import HintsFor, RootHash
 from tests.harness.kvctl.pilot import CALM, DRAINING, KILLED, view_of
 from tests.harness.kvctl.reports import report
-from tests.harness.kvctl.samples import RING, look
+from tests.harness.kvctl.samples import RING, look, seen
 
 
 def hints_for(owner, count, delivered=0):
@@ -124,6 +125,8 @@ def test_a_partition_that_needs_two_exchanges_shows_the_first_one(polls, stale):
         pytest.param("xxxx xxx= xx==", 0, 2_000, id="steady"),
         pytest.param("xxxx xxxx xxxx xxx=", 0, 3_000, id="the wait before it does not count"),
         pytest.param("xxxx x=== x=== x=== x===", 0, 3_000, id="it stands still"),
+        pytest.param("xxxx" + " x===" * 11, 0, 10_000, id="it stands still for long"),
+        pytest.param("xxxx" + " x===" * 12, 0, None, id="it has stalled"),
         pytest.param("xxxx xxxx", 0, None, id="not begun"),
         pytest.param("xxxx xx??", 0, None, id="an owner falls silent"),
         pytest.param("xx== =xxx", 0, None, id="it grows"),
@@ -158,6 +161,34 @@ def test_the_speed_of_hints_is_taken_from_whole_intervals(counts, end):
     view = view_of(KILLED)
     view = replace(view, points=points, convergence=None)
     assert repair_end(view) == end
+
+
+def view_with_full_disk(full, *, lacking=(), hints=()):
+    reports = [
+        report(node, disk_full=node == full, hints=hints if node == "n1" else ())
+        for node in ("n1", "n2", "n3")
+    ]
+    polls = [
+        look(
+            *reports, at_ms=at * 1_000, partition_states=states, outliers=Outliers(lacking=lacking)
+        )
+        for at, states in enumerate(("xxxx", "xxx=", "xx=="))
+    ]
+    return seen(*polls)
+
+
+@pytest.mark.parametrize(("full", "end"), [("n2", "waits for disk space"), ("n3", "about 2s left")])
+def test_a_repair_waits_for_the_full_disk_of_a_node_that_lacks_keys(full, end):
+    assert repair_end(view_with_full_disk(full, lacking=("n2",))) == end
+
+
+@pytest.mark.parametrize(
+    ("full", "end"), [("n2", "when you free disk space"), ("n3", "delivery is starting")]
+)
+def test_hints_wait_for_the_full_disk_of_their_owner(full, end):
+    view = view_with_full_disk(full, hints=(HintsFor("n2", 6, 0, 0, 0, 0.0, True),))
+    assert [each.heals for each in troubles_of(view, view.at_ms) if each.key == "hints n2"] == [end]
+    assert (repair_end(view) == "waits for disk space") == (full == "n2")
 
 
 def test_a_delivery_that_has_ended_says_when():

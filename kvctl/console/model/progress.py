@@ -32,6 +32,8 @@ GAP_MS = 3_000
 """Differences that are found so soon after the last ones were repaired belong to the same repair."""
 SPEED_MS, SPEED_COPIES = 5_000, 8
 """The speed is that of the shortest recent stretch that is so long, and has repaired so many."""
+STALL_MS = 10_000
+"""A repair that has stood still for so long, and for longer than its rest should take, has no speed."""
 BACKLOGS_MAX = 600
 
 
@@ -95,7 +97,8 @@ class Convergence(Struct, frozen=True, kw_only=True):
             queue_ms = sum(a.queues * (b.at_ms - a.at_ms) for a, b in pairwise(recent))
             left_ms = max(left_ms, now.own_queue * queue_ms // done)
         moved_ms = next(each.at_ms for each in self.backlogs if each.done == now.done)
-        return max(left_ms, now.at_ms - moved_ms)
+        still_ms = now.at_ms - moved_ms
+        return None if still_ms > max(left_ms, STALL_MS) else max(left_ms, still_ms)
 
 
 def convergence_after(

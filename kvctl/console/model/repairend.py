@@ -36,6 +36,8 @@ def repair_end(view: ClusterView) -> str:
         return "waits until the split ends"
     if silent := _awaited(view):
         return f"waits for {node_list(silent) if len(silent) <= NAMES_MAX else 'silent nodes'}"
+    if view.full_nodes & {*lacking_nodes(view), *(held.hints.owner for held in view.hints)}:
+        return "waits for disk space"
     by_roots = view.convergence.left_ms if view.convergence else None
     estimates = [left_ms for left_ms in (by_roots, _hints_left_ms(view)) if left_ms is not None]
     if estimates:

@@ -420,6 +420,8 @@ def _has_just_begun(view: ClusterView) -> bool:
 
 def _delivery(view: ClusterView, owner: str, stored: list[Held], count: int) -> str:
     """Say when hints are delivered. `owner` is empty if there are several."""
+    if view.full_nodes.intersection(held.hints.owner for held in stored):
+        return "when you free disk space"
     rate = sum(held.hints.per_s for held in stored)
     is_reachable = any(held.hints.reachable for held in stored)
     if rate > 0 and len(stored) == len(view.hints):  # as the panel of repair has it

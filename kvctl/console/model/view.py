@@ -201,6 +201,11 @@ class ClusterView(Struct, frozen=True, kw_only=True):
         return any(r is not None and r.repair and r.repair.paused for r in self.sample.reports)
 
     @property
+    def full_nodes(self) -> set[NodeId]:
+        """The nodes whose disk is full. They take neither hints nor repaired keys."""
+        return {r.id for r in self.sample.reports if r is not None and r.disk_full}
+
+    @property
     def problem(self) -> str:
         """Why nothing can be seen now; empty when something can."""
         return self.sample.problem

@@ -241,6 +241,8 @@ def _troubles(text: str, truth: Truth) -> Iterator[str]:
         yield "nothing is said to be wrong"
     if not is_wrong and not truth.unsure and not truth.record.refusals and "DEGRADED" in text:
         yield "a healthy cluster is called degraded"
+    if "delivery is starting" in text and {owner for _, owner in truth.hints} <= truth.full:
+        yield "a delivery is said to start, although no owner can take its hints"
     for node in set(re.findall(r"(n\d+) is (?:down|suspected|silent)  ", text)) - truth.silent:
         yield f"{node} is said to be away"
 
