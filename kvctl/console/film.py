@@ -90,9 +90,13 @@ class FilmConsole(Console):
         is_new = cue.caption != self.cue.caption
         if is_new and not cue.last:
             self._write_line(cue.caption)
-        if self.printer is not None and not (cue.still or cue.action):
+        if self._skips(cue):
             self.cue = cue
             return
+        if cue.action and self.cue.awaits and self._skips(self.cue):
+            # An action works on what the shot before it has waited for.
+            await self._open(self.cue.screen)
+            await self._catch_up(self.cue.awaits)
         opens = cue.screen != self.cue.screen or self.printer is not None
         is_result = is_new and not (opens or cue.action)
         if is_result:  # it is not true before the picture shows it
@@ -115,6 +119,10 @@ class FilmConsole(Console):
             self._write_line("\n".join(("", *self._frame(), "")))
         if not cue.last:
             await self._linger(cue.seconds if cue.leads else max(cue.seconds, self._unread_s))
+
+    def _skips(self, cue: Cue) -> bool:
+        """A pipe has no use for a shot that neither gives it a frame nor changes a later one."""
+        return self.printer is not None and not (cue.still or cue.action)
 
     async def _open(self, screen: str) -> None:
         """Show a screen, and wait until it can take an action."""
