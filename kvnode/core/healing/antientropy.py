@@ -419,7 +419,7 @@ class AntiEntropy:
     def _done(self, exchange: Exchange) -> None:
         """Both sides hold the same. The exchange counts once what this node merged is durable."""
         if exchange.skipped:
-            return self._fail(exchange, f"{exchange.skipped} records could not be stored")
+            return self._fail(exchange, f"{exchange.skipped} of its records could not be stored")
         exchange.step = "done"
         self._wait(exchange)
         over = ExchangeDone(exchange.rid, self._epoch(exchange), exchange.partition)
