@@ -145,11 +145,54 @@ def test_a_large_backlog_must_shrink_clearly_before_it_gives_a_time(done, left_m
     assert Convergence(since_ms=0, backlogs=backlogs).left_ms == left_ms
 
 
-def test_under_a_throttle_the_queue_of_the_lacking_node_gives_the_time():
+def test_under_a_throttle_the_longest_queue_gives_the_time():
     """Each node repairs one partition a second. n2 has finished, and n1 has four left."""
     polls = "xxxxxxxx =xxxxx=x ==xxxx=="
     assert repair_after(polls).left_ms == 2_000
     assert repair_after(polls, counters={HELD_MS + REPAIR_THROTTLE.name: 500}).left_ms == 4_000
+
+
+@pytest.mark.parametrize(("is_throttled", "left_ms"), [(False, 20_000), (True, 12_500)])
+def test_a_slow_stretch_counts_for_less_under_a_throttle(is_throttled, left_ms):
+    """Two copies a second for 12 s, and then one a second for 8 s. Twenty are left."""
+    done = [*range(0, 24, 2), *range(24, 33)]
+    backlogs = tuple(Backlog(at * 1_000, n, 52 - n, 1, 52 - n) for at, n in enumerate(done))
+    assert Convergence(since_ms=0, backlogs=backlogs, is_throttled=is_throttled).left_ms == left_ms
+
+
+def view_of_delivery(*polls, exchanges=0):
+    """A poll has the hints for n3 on n1 and on n2, and the states of the first partitions."""
+    samples = [
+        look(
+            report("n1", hints=hints_for("n3", on_n1), needs_repair=exchanges),
+            report("n2", hints=hints_for("n3", on_n2)),
+            report("n3"),
+            at_ms=at * 1_000,
+            partition_states=states,
+            outliers=Outliers(lacking=("n3",)),
+        )
+        for at, (on_n1, on_n2, states) in enumerate(polls)
+    ]
+    return seen(*samples)
+
+
+@pytest.mark.parametrize(("exchanges", "seconds"), [(0, 18), (1, 18), (2, 1)])
+def test_partitions_for_which_no_exchange_is_due_wait_for_the_hints(exchanges, seconds):
+    polls = (20_000, 0, "xxxxxx"), (19_000, 0, "xxxx=="), (18_000, 0, "xx====")
+    assert repair_end(view_of_delivery(*polls, exchanges=exchanges)) == f"about {seconds}s left"
+
+
+def test_a_delivery_ends_with_the_holder_that_has_most_hints():
+    view = view_of_delivery(*((20_000 - n, 4_000 - n, "xx") for n in (0, 1_000, 2_000)))
+    assert repair_end(view) == "about 18s left"
+    delivering = [replace(held.hints, per_s=900.0, reachable=True) for held in view.hints]
+    hints = tuple(
+        replace(held, hints=new) for held, new in zip(view.hints, delivering, strict=True)
+    )
+    troubles = troubles_of(replace(view, hints=hints), view.at_ms)
+    assert [each.heals for each in troubles if each.key == "hints n3"] == [
+        "in 18s, at about 2,000/s"
+    ]
 
 
 @pytest.mark.parametrize(
@@ -204,7 +247,6 @@ def repair_after(polls, blocked=0, **fields):
     repair = None
     for number, states in enumerate(polls.split()):
         sample = look(report("n1", **fields), at_ms=number * 1_000, partition_states=states)
-        sample = replace(sample, outliers=Outliers(lacking=("n1",)))
         repair = convergence_after(repair, ring, sample, 10, is_blocked=number < blocked)
     return repair
 

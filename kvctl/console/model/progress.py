@@ -32,6 +32,8 @@ GAP_MS = 3_000
 """Differences that are found so soon after the last ones were repaired belong to the same repair."""
 SPEED_MS, SPEED_COPIES = 5_000, 8
 """The speed is that of the shortest recent stretch that is so long, and has repaired so many."""
+THROTTLED_COPIES = 128
+"""A throttle keeps one speed, but sends in bursts. Under it, the stretch has repaired so many."""
 STALL_MS = 10_000
 """A repair that has stood still for so long, and for longer than its rest should take, has no speed."""
 BACKLOGS_MAX = 600
@@ -45,8 +47,8 @@ class Backlog(NamedTuple):
     left: int
     queues: int
     """How many nodes are the first owner of one that is left. A first owner begins its exchanges."""
-    own_queue: int
-    """If one node stands out, those of which it is the first owner. No other begins their exchanges."""
+    longest_queue: int
+    """The most that are left with one first owner."""
 
 
 class Convergence(Struct, frozen=True, kw_only=True):
@@ -74,16 +76,17 @@ class Convergence(Struct, frozen=True, kw_only=True):
         repair has stood still. None while they do not shrink.
 
         Nodes that have finished leave their share of the lacking node's time to the others, so the
-        speed stays the same. Under a throttle each has a speed of its own, and the repair also waits
-        for the exchanges that only the lacking node begins.
+        speed stays the same. Under a throttle each has a speed of its own, and the repair ends with
+        the longest queue.
         """
         if len(self.backlogs) < 2:
             return None
         now = self.backlogs[-1]
+        copies = THROTTLED_COPIES if self.is_throttled else SPEED_COPIES
         starts = [
             place
             for place, then in enumerate(self.backlogs)
-            if now.at_ms - then.at_ms >= SPEED_MS and now.done - then.done >= SPEED_COPIES
+            if now.at_ms - then.at_ms >= SPEED_MS and now.done - then.done >= copies
         ]
         recent = self.backlogs[max(starts, default=0) :]
         most = max(each.left for each in recent)
@@ -92,10 +95,11 @@ class Convergence(Struct, frozen=True, kw_only=True):
         # Until the backlog was greatest, writes have made new work and held the repair back.
         recent = recent[max(place for place, each in enumerate(recent) if each.left == most) :]
         done = now.done - recent[0].done
-        left_ms = now.left * (now.at_ms - recent[0].at_ms) // done
         if self.is_throttled:
             queue_ms = sum(a.queues * (b.at_ms - a.at_ms) for a, b in pairwise(recent))
-            left_ms = max(left_ms, now.own_queue * queue_ms // done)
+            left_ms = now.longest_queue * queue_ms // done
+        else:
+            left_ms = now.left * (now.at_ms - recent[0].at_ms) // done
         moved_ms = next(each.at_ms for each in self.backlogs if each.done == now.done)
         still_ms = now.at_ms - moved_ms
         return None if still_ms > max(left_ms, STALL_MS) else max(left_ms, still_ms)
@@ -131,9 +135,7 @@ def convergence_after(
     queues: Counter[str] = Counter()
     for partition, stale in pending.items():
         queues[ring.owner_ids(partition)[0]] += stale
-    outliers = (*sample.outliers.lacking, *sample.outliers.differing)
-    own_queue = queues[outliers[0]] if len(outliers) == 1 else 0
-    backlog = Backlog(now_ms, done, queues.total(), len(queues), own_queue)
+    backlog = Backlog(now_ms, done, queues.total(), len(queues), max(queues.values(), default=0))
     return replace(
         last,
         since_ms=now_ms if is_blocked and not (done or last.keys or keys) else last.since_ms,

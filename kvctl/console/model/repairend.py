@@ -6,8 +6,10 @@ a node lacking because it differs: it may be the one that has more.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from kvctl.console.model.progress import RATE_POINTS
-from kvctl.console.model.view import ClusterView, node_list
+from kvctl.console.model.view import ClusterView, Point, node_list
 from kvctl.facts.health import span
 from kvnode.protocol.types import NodeId
 
@@ -38,13 +40,16 @@ def repair_end(view: ClusterView) -> str:
         return f"waits for {node_list(silent) if len(silent) <= NAMES_MAX else 'silent nodes'}"
     if view.full_nodes & {*lacking_nodes(view), *(held.hints.owner for held in view.hints)}:
         return "waits for disk space"
-    by_roots = view.convergence.left_ms if view.convergence else None
-    estimates = [left_ms for left_ms in (by_roots, _hints_left_ms(view)) if left_ms is not None]
-    if estimates:
-        left = f"about {span(max(1_000, min(estimates) + 999))} left"
+    if (left_ms := _left_ms(view)) is not None:
+        left = f"about {time_left(left_ms)} left"
         return f"{left}, by hints" if view.is_repair_paused and view.hints else left
     is_delivering = any(held.hints.reachable for held in view.hints)
     return "paused" if view.is_repair_paused and not is_delivering else "no estimate yet"
+
+
+def time_left(left_ms: float) -> str:
+    """An estimate in whole seconds. It is rounded down, as it stays on the screen for another second."""
+    return span(max(1_000, left_ms))
 
 
 def _awaited(view: ClusterView) -> set[NodeId]:
@@ -55,24 +60,50 @@ def _awaited(view: ClusterView) -> set[NodeId]:
     return silent & {node for p in view.convergence.pending for node in view.ring.owner_ids(p)}
 
 
-def _hints_left_ms(view: ClusterView) -> int | None:
-    """The time for all hints, if they go to all nodes that stand out. Hints are delivered in the
-    order of their writes, so that most partitions differ until the last ones arrive.
+def _left_ms(view: ClusterView) -> int | None:
+    """The time until hints or exchanges have brought all keys, whichever is first.
+
+    Hints are delivered in the order of their writes, so that most partitions differ until the last
+    ones arrive. Owners notice no difference while hints keep changing a partition, so exchanges may
+    finish early and leave the rest to the hints.
     """
     outliers, owed = view.sample.outliers, {held.hints.owner for held in view.hints}
-    if not owed or not owed.issuperset((*outliers.lacking, *outliers.differing)):
-        return None
-    per_s = hints_per_s(view)
-    return int(1_000 * (view.points[-1].hints or 0) / per_s) if per_s else None
+    hints_suffice = bool(owed) and owed.issuperset((*outliers.lacking, *outliers.differing))
+    by_hints = hints_left_ms(view) if hints_suffice else None
+    whole = view.convergence
+    if whole is None or whole.left_ms is None:
+        return by_hints
+    if by_hints is None:
+        return whole.left_ms
+    exchanges_suffice = (view.point.exchanges_left or 0) >= len(whole.pending)
+    return min(by_hints, whole.left_ms) if exchanges_suffice else by_hints
+
+
+def hints_left_ms(view: ClusterView) -> int | None:
+    """The time for all hints. Each holder delivers at a speed of its own, and the last one counts."""
+    points = view.points[-RATE_POINTS:]
+    of_all = [point.hints or 0 for point in points]
+    holders = zip(*(point.nodes for point in points), strict=False)
+    of_each = [[node.hints for node in holder] for holder in holders]
+    times_ms = [
+        int(1_000 * counts[-1] / per_s)
+        for counts in (of_all, *of_each)
+        if (per_s := _fewer_per_s(counts, points))
+    ]
+    return max(times_ms, default=None)
 
 
 def hints_per_s(view: ClusterView) -> float | None:
     """How fast the hints of all nodes have become fewer since their peak."""
-    counts = [(point.hints or 0, point.at_ms) for point in view.points[-RATE_POINTS:]]
+    points = view.points[-RATE_POINTS:]
+    return _fewer_per_s([point.hints or 0 for point in points], points)
+
+
+def _fewer_per_s(counts: Sequence[int], points: Sequence[Point]) -> float | None:
+    """How fast a count has fallen since its peak. There is one count for each point."""
     # The delivery began at some time after the peak, so its speed shows only from the next sample on.
-    after_peak = counts and counts[counts.index(max(counts)) + 1 :]
-    if not after_peak:
+    first = max(range(len(counts)), key=lambda place: (counts[place], place), default=0) + 1
+    if first >= len(counts):
         return None
-    most, then_ms = after_peak[0]
-    left, now_ms = counts[-1]
-    return 1_000 * (most - left) / (now_ms - then_ms) if most > left and now_ms > then_ms else None
+    fewer, took_ms = counts[first] - counts[-1], points[-1].at_ms - points[first].at_ms
+    return 1_000 * fewer / took_ms if fewer > 0 and took_ms > 0 else None

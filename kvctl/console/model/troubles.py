@@ -11,13 +11,12 @@ from __future__ import annotations
 import shlex
 from collections import Counter
 from collections.abc import Iterator
-from math import ceil
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from kvctl.console.model.history import clock_offset_ms
-from kvctl.console.model.repairend import hints_per_s, repair_end
+from kvctl.console.model.repairend import hints_left_ms, hints_per_s, repair_end, time_left
 from kvctl.console.model.sample import GONE, HELD, cluster_report
 from kvctl.console.model.view import ClusterView, NodeRow, fault_name, node_list
 from kvctl.facts.differences import known
@@ -424,12 +423,13 @@ def _delivery(view: ClusterView, owner: str, stored: list[Held], count: int) -> 
         return "when you free disk space"
     rate = sum(held.hints.per_s for held in stored)
     is_reachable = any(held.hints.reachable for held in stored)
-    if rate > 0 and len(stored) == len(view.hints):  # as the panel of repair has it
-        rate = hints_per_s(view) or rate
     if is_reachable and _has_just_begun(view):
         return "delivery has begun"
     if rate > 0:
-        return f"in {span(ceil(count / rate) * 1000)}, at about {rate:,.0f}/s"
+        left_ms = int(1_000 * count / rate)
+        if len(stored) == len(view.hints):  # as the panel of repair has it
+            rate, left_ms = hints_per_s(view) or rate, hints_left_ms(view) or left_ms
+        return f"in {time_left(left_ms)}, at about {rate:,.0f}/s"
     if is_reachable:
         return "delivery is starting"
     return f"when {owner} can be reached" if owner else "when reachable"

@@ -17,6 +17,7 @@ from textual.widget import Widget
 
 from kvctl.console.actions import Action
 from kvctl.console.keymap import Key, bindings
+from kvctl.console.model.repairend import time_left
 from kvctl.console.model.view import ClusterView
 from kvctl.console.page import Page
 from kvctl.console.periods import Period, PlotPoints
@@ -57,7 +58,7 @@ FIELDS = TableFields[Share](
         lambda per_s: (f"{per_s:,.0f}/s", "good") if per_s else ("-", "dim"),
         right=True,
     ),
-    TableField("LEFT", lambda s: left_s(s.held), lambda left: span(left * 1000 + 999), right=True),
+    TableField("LEFT", lambda s: left_s(s.held), lambda left: time_left(left * 1000), right=True),
     TableField("DELIVERED", lambda s: s.held.hints.delivered, count, right=True, rank=4),
     TableField("OWNER IS", lambda s: OWNER_STATES[s.held.hints.reachable], flex=True, rank=1),
 )

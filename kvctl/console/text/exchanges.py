@@ -9,9 +9,8 @@ from __future__ import annotations
 from textwrap import wrap
 
 from kvctl.console.model.progress import repair_progress
-from kvctl.console.model.repairend import repair_end
+from kvctl.console.model.repairend import repair_end, time_left
 from kvctl.console.model.view import ClusterView, SeenTrace
-from kvctl.console.text.figures import span
 from kvctl.console.widgets.tones import Line
 from kvctl.facts.roots import DIFFERING
 from kvctl.output import show
@@ -49,7 +48,7 @@ def progress_line(view: ClusterView, width: int) -> Line:
         if paused:
             end = "paused"
         elif progress.left_ms is not None:
-            end = f"about {span(progress.left_ms + 999)} left"
+            end = f"about {time_left(progress.left_ms)} left"
         elif silent or view.quorums.split:
             end = f"waits for {','.join(silent[:3]) or 'the split to end'}"
         else:
