@@ -7,6 +7,7 @@ import os
 
 import pytest
 
+from tests.harness.truth.largerepair import watch_large_repair
 from tests.harness.truth.run import Run
 
 FIRST, LAST = map(int, os.environ.get("TRUTH_SEEDS", "1..1").split(".."))
@@ -24,3 +25,14 @@ def test_the_screens_and_check_are_true_after_each_random_step(kvctl, monkeypatc
     run = Run(kvctl, seed)
     asyncio.run(run.run(steps))
     print(f"seed {seed}: {dict(run.counts)}")
+
+
+@pytest.mark.skipif("TRUTH_SEEDS" not in os.environ, reason="make test-console-truth runs it")
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("fault", ["kill", "partition"])
+@pytest.mark.parametrize("nodes", [3, 4, 5])
+def test_the_time_left_is_true_after_a_node_has_missed_many_writes(
+    kvctl, monkeypatch, nodes, fault
+):
+    monkeypatch.setenv("KVCTL_HOME", str(kvctl.home))
+    print(f"{asyncio.run(watch_large_repair(kvctl, nodes, fault))} times left")

@@ -16,7 +16,7 @@ from tests.harness.truth.checklines import false_lines
 from tests.harness.truth.operator import Operator
 from tests.harness.truth.replicas import Truth, look
 from tests.harness.truth.screens import SCREENS, Reader
-from tests.harness.truth.timeleft import Shown, judged, wrong_times
+from tests.harness.truth.timeleft import Shown, check_times
 
 SIZES = ((120, 36), (80, 24), (160, 48))
 REST_S, PATIENCE_S = 120.0, 20.0
@@ -90,10 +90,7 @@ class Run:
                 ended_s = time.monotonic()
             behind = [key for key in truth.copies if truth.repairers(key)]
         if is_free:
-            self.counts["times left"] += len(judged(samples, ended_s))
-            wrong = list(wrong_times(samples, ended_s))
-            course = [f"{s.at_s - ended_s:6.1f} s {s.keys_left:4} keys  {s.line}" for s in samples]
-            assert not wrong, "\n".join((*wrong, *course))
+            self.counts["times left"] += check_times(samples, ended_s)
         return await self._look()
 
     async def _compare(self, truth: Truth) -> Truth:

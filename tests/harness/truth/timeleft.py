@@ -38,3 +38,11 @@ def wrong_times(samples: Sequence[Shown], ended_s: float) -> Iterator[str]:
         said_s = 60 * int(found[1] or 0) + int(found[2]) if found else 0
         if abs(said_s - true_s) > SLACK_S and not true_s / FACTOR <= said_s <= true_s * FACTOR:
             yield f"{true_s:.1f} s before the end of the repair, the panel said: {shown.line}"
+
+
+def check_times(samples: Sequence[Shown], ended_s: float) -> int:
+    """Raises `AssertionError` with the wrong times and all samples. Returns how many were judged."""
+    wrong = list(wrong_times(samples, ended_s))
+    course = [f"{s.at_s - ended_s:6.1f} s {s.keys_left:4} keys  {s.line}" for s in samples]
+    assert not wrong, "\n".join((*wrong, *course))
+    return len(judged(samples, ended_s))
