@@ -270,8 +270,10 @@ test-console-seeds: setup
 	CONSOLE_SEEDS=$(or $(FOR),1..200) $(BIN)/pytest tests/console/test_monkey.py
 
 # 30 seeds (or FOR=FIRST..LAST) of 20 random steps of an operator, under an open console: 90 s each, three at a time.
+# Without FOR, six large repairs follow. They run one at a time, because each needs all processors.
 test-console-truth: setup
 	TRUTH_SEEDS=$(or $(FOR),1..30) $(PYTEST) --dist load --maxschedchunk 1 -n $(WORKERS) tests/console/test_truth.py
+	$(if $(FOR),,TRUTH_LARGE=1 $(PYTEST) tests/console/test_truth.py -k many_writes)
 
 mutants: setup  ## plant bugs, and see that tests notice them
 	$(BIN)/python -m tests.mutants

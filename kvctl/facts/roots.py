@@ -100,7 +100,10 @@ class RootComparison:
             state, at_ms = self._states.get(partition, (UNKNOWN, now_ms))
             states.append(state if now_ms - at_ms <= VALID_MS else UNKNOWN)
         self.outliers = self._find_outliers(ring, present, unequal)
-        self.stale_copies = {p: self._count_stale(p, hashes) for p, hashes in unequal.items()}
+        self.stale_copies = {
+            p: self._count_stale(p, hashes, len(owed.intersection(ring.owner_ids(p))))
+            for p, hashes in unequal.items()
+        }
         self.unsettled = sum(s == EQUAL and p in self._mismatches for p, s in enumerate(states))
         return "".join(states)
 
@@ -124,16 +127,15 @@ class RootComparison:
                 differing |= alone
         return Outliers(tuple(sorted(lacking)), tuple(sorted(differing - lacking)))
 
-    def _count_stale(self, partition: int, hashes: Sequence[bytes | None]) -> int:
-        """Those that lack the result of an exchange; else those that are behind; else all, as after
-        writes on both sides of a split.
+    def _count_stale(self, partition: int, hashes: Sequence[bytes | None], owed: int) -> int:
+        """Those that lack the result of an exchange; else those that are behind; else the `owed` ones,
+        for which hints wait; else all, as after writes on both sides of a split.
         """
         merged = self._mismatches[partition].merged
         if merged in hashes:
             return len(hashes) - hashes.count(merged)
-        return sum(root in (EMPTY_ROOT, self._shared.get(partition)) for root in hashes) or len(
-            hashes
-        )
+        behind = sum(root in (EMPTY_ROOT, self._shared.get(partition)) for root in hashes)
+        return behind or owed or len(hashes)
 
     def _persists(
         self, partition: int, hashes: Sequence[bytes | None], now_ms: int, is_owed: bool

@@ -119,6 +119,19 @@ def test_a_partition_that_needs_two_exchanges_shows_the_first_one(polls, stale):
     assert comparison.stale_copies == {0: stale}
 
 
+def test_a_hint_that_arrives_does_not_make_the_other_copies_stale():
+    ring, comparison = view_of(CALM).ring, RootComparison()
+    hints = hints_for(ring.owner_ids(0)[2], 5)
+    for number, roots in enumerate(("aaa", "bba", "bba", "bbc")):
+        reports = [None] * len(ring.members)
+        for owner, root in zip(ring.owners[0], roots, strict=True):
+            reports[owner] = report(
+                ring.members[owner].id, roots=(RootHash(0, root.encode()),), hints=hints
+            )
+        comparison.update(ring, reports, number * 1_000)
+    assert comparison.stale_copies == {0: 1}
+
+
 @pytest.mark.parametrize(
     ("polls", "blocked", "left_ms"),
     [
@@ -176,10 +189,21 @@ def view_of_delivery(*polls, exchanges=0):
     return seen(*samples)
 
 
-@pytest.mark.parametrize(("exchanges", "seconds"), [(0, 18), (1, 18), (2, 1)])
+@pytest.mark.parametrize(("exchanges", "seconds"), [(0, 18), (1, 18), (6, 1)])
 def test_partitions_for_which_no_exchange_is_due_wait_for_the_hints(exchanges, seconds):
     polls = (20_000, 0, "xxxxxx"), (19_000, 0, "xxxx=="), (18_000, 0, "xx====")
     assert repair_end(view_of_delivery(*polls, exchanges=exchanges)) == f"about {seconds}s left"
+
+
+def test_the_speed_under_hints_says_nothing_about_the_exchanges_after_them():
+    polls = (2_000, 0, "xxxxxx"), (1_000, 0, "xxxxx="), (0, 0, "xxxx==")
+    assert repair_end(view_of_delivery(*polls)) == "no estimate yet"
+
+
+@pytest.mark.parametrize(("polls", "end"), [(3, "no estimate yet"), (6, "about 15s left")])
+def test_exchanges_that_have_just_begun_may_be_faster_than_the_hints(polls, end):
+    view = view_of_delivery(*((20_000 - 1_000 * n, 0, "xx") for n in range(polls)), exchanges=2)
+    assert repair_end(view) == end
 
 
 def test_a_delivery_ends_with_the_holder_that_has_most_hints():

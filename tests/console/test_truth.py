@@ -27,7 +27,7 @@ def test_the_screens_and_check_are_true_after_each_random_step(kvctl, monkeypatc
     print(f"seed {seed}: {dict(run.counts)}")
 
 
-@pytest.mark.skipif("TRUTH_SEEDS" not in os.environ, reason="make test-console-truth runs it")
+@pytest.mark.skipif("TRUTH_LARGE" not in os.environ, reason="make test-console-truth runs it")
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("fault", ["kill", "partition"])
 @pytest.mark.parametrize("nodes", [3, 4, 5])

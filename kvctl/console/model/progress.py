@@ -68,6 +68,10 @@ class Convergence(Struct, frozen=True, kw_only=True):
     """From the last sample before it began to move, or to move again."""
     is_throttled: bool = False
     """Whether `repair_bytes_per_s` holds a node back."""
+    awaits_hints: bool = False
+    """Whether fewer exchanges are due than partitions differ, ever since hints waited. Owners notice no
+    difference while hints keep changing a partition, so exchanges may end early, and begin again after
+    the last hint. The time between says nothing about their speed."""
     ended_ms: int | None = None
 
     @property
@@ -130,8 +134,12 @@ def convergence_after(
     done = last.done + sum(max(0, stale - pending.get(p, 0)) for p, stale in before.items())
     if None in sample.reports and any(states[partition] == UNKNOWN for partition in pending):
         is_blocked = True
-    is_moving = not is_blocked and bool(last.backlogs) and done > last.backlogs[0].done
-    backlogs = last.backlogs[-BACKLOGS_MAX:] if is_moving else ()
+    had_hints = last.awaits_hints or any(report and report.hints for report in sample.reports)
+    awaits_hints = had_hints and exchanges_left(sample.reports) < len(pending)
+    is_moving = bool(last.backlogs) and done > last.backlogs[0].done
+    backlogs = (
+        last.backlogs[-BACKLOGS_MAX:] if is_moving and not (is_blocked or awaits_hints) else ()
+    )
     queues: Counter[str] = Counter()
     for partition, stale in pending.items():
         queues[ring.owner_ids(partition)[0]] += stale
@@ -145,6 +153,7 @@ def convergence_after(
         keys=last.keys + keys,
         backlogs=(*backlogs, backlog),
         is_throttled=any(report and held_ms(report, REPAIR_THROTTLE) for report in sample.reports),
+        awaits_hints=awaits_hints,
         ended_ms=None if pending else now_ms,
     )
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvctl.console.model.progress import RATE_POINTS
+from kvctl.console.model.progress import RATE_POINTS, SPEED_MS
 from kvctl.console.model.view import ClusterView, Point, node_list
 from kvctl.facts.health import span
 from kvnode.protocol.types import NodeId
@@ -64,19 +64,17 @@ def _left_ms(view: ClusterView) -> int | None:
     """The time until hints or exchanges have brought all keys, whichever is first.
 
     Hints are delivered in the order of their writes, so that most partitions differ until the last
-    ones arrive. Owners notice no difference while hints keep changing a partition, so exchanges may
-    finish early and leave the rest to the hints.
+    ones arrive.
     """
     outliers, owed = view.sample.outliers, {held.hints.owner for held in view.hints}
     hints_suffice = bool(owed) and owed.issuperset((*outliers.lacking, *outliers.differing))
     by_hints = hints_left_ms(view) if hints_suffice else None
     whole = view.convergence
-    if whole is None or whole.left_ms is None:
+    if whole is None or whole.awaits_hints or view.is_repair_paused:
         return by_hints
-    if by_hints is None:
-        return whole.left_ms
-    exchanges_suffice = (view.point.exchanges_left or 0) >= len(whole.pending)
-    return min(by_hints, whole.left_ms) if exchanges_suffice else by_hints
+    if whole.left_ms is None:  # exchanges that have just begun may well be faster than the hints
+        return by_hints if view.at_ms - whole.since_ms >= SPEED_MS else None
+    return whole.left_ms if by_hints is None else min(by_hints, whole.left_ms)
 
 
 def hints_left_ms(view: ClusterView) -> int | None:
