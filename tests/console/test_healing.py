@@ -195,6 +195,12 @@ def test_partitions_for_which_no_exchange_is_due_wait_for_the_hints(exchanges, s
     assert repair_end(view_of_delivery(*polls, exchanges=exchanges)) == f"about {seconds}s left"
 
 
+def test_exchanges_that_are_due_for_a_moment_do_not_replace_the_time_of_the_hints():
+    """Three are due all the time, which is enough only in the last sample."""
+    polls = (20_000, 0, "xxxxxx"), (19_000, 0, "xxxxx="), (18_000, 0, "xx====")
+    assert repair_end(view_of_delivery(*polls, exchanges=3)) == "about 18s left"
+
+
 def test_the_speed_under_hints_says_nothing_about_the_exchanges_after_them():
     polls = (2_000, 0, "xxxxxx"), (1_000, 0, "xxxxx="), (0, 0, "xxxx==")
     assert repair_end(view_of_delivery(*polls)) == "no estimate yet"

@@ -14,6 +14,8 @@ from kvctl.facts.health import span
 from kvnode.protocol.types import NodeId
 
 NAMES_MAX = 3
+SAMPLES_MIN = 3
+"""Exchanges must have been due in so many samples in a row before their time replaces that of hints."""
 
 
 def lacking_nodes(view: ClusterView) -> list[NodeId]:
@@ -74,7 +76,9 @@ def _left_ms(view: ClusterView) -> int | None:
         return by_hints
     if whole.left_ms is None:  # exchanges that have just begun may well be faster than the hints
         return by_hints if view.at_ms - whole.since_ms >= SPEED_MS else None
-    return whole.left_ms if by_hints is None else min(by_hints, whole.left_ms)
+    if by_hints is None:
+        return whole.left_ms
+    return min(by_hints, whole.left_ms) if len(whole.backlogs) >= SAMPLES_MIN else by_hints
 
 
 def hints_left_ms(view: ClusterView) -> int | None:
