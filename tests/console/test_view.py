@@ -150,7 +150,7 @@ def test_hints_tell_when_they_will_be_gone() -> None:
     """
     moving = report(N1, hints=(hints(N3, 90, 20.0, reachable=True),))
     (trouble,) = troubles_of(seen(look(moving, report(N2), report(N3))), WALL)
-    assert trouble.heals == "in 5s, at about 20/s"
+    assert trouble.heals == "in 4s, at about 20/s"
     stuck = report(N1, hints=(hints(N3, 90),))
     (trouble,) = troubles_of(seen(look(stuck, report(N2), report(N3))), WALL)
     assert trouble.heals == "when n3 can be reached"
