@@ -169,6 +169,8 @@ class Reader:
     def _on_a_terminal(self, line: str, shown: str, key: str) -> Ran:
         with Terminal(["bash", "-c", f"stty rows 36 cols 120; exec {line}"], self.kvctl.env) as tty:
             text = tty.until(shown)
+            if key == CTRL_C:
+                tty.until_idle()
             tty.type(key)
             code = tty.ended()
         return Ran(0 if (key, code) == (CTRL_C, 130) else code, text.encode(), b"")

@@ -12,6 +12,8 @@ from collections.abc import Sequence
 from types import TracebackType
 from typing import Self
 
+import psutil
+
 ESCAPE = re.compile(rb"\x1b(\[[0-9;?]*[A-Za-z]|[=>]|\][^\x07]*\x07)")
 WAIT_S = 30.0
 
@@ -52,6 +54,13 @@ class Terminal:
             assert time.monotonic() < deadline, f"no {pattern!r} in {text!r}"
             if select.select([self._ours], [], [], 0.05)[0]:
                 self._sent += os.read(self._ours, 65536)
+
+    def until_idle(self) -> None:
+        """Wait until the program blocks. Python misses a Ctrl-C between a prompt and its read."""
+        deadline, program = time.monotonic() + WAIT_S, psutil.Process(self.process.pid)
+        while program.status() not in (psutil.STATUS_SLEEPING, psutil.STATUS_ZOMBIE):
+            assert time.monotonic() < deadline, "the program never waits"
+            time.sleep(0.01)
 
     def hang_up(self) -> None:
         """Close the terminal, as closing its window does."""
