@@ -35,4 +35,4 @@ def test_the_time_left_is_true_after_a_node_has_missed_many_writes(
     kvctl, monkeypatch, nodes, fault
 ):
     monkeypatch.setenv("KVCTL_HOME", str(kvctl.home))
-    print(f"{asyncio.run(watch_large_repair(kvctl, nodes, fault))} times left")
+    assert asyncio.run(watch_large_repair(kvctl, nodes, fault)), "no time left was judged"

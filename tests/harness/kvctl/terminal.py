@@ -14,6 +14,8 @@ from typing import Self
 
 import psutil
 
+from tests.conftest import eventually
+
 ESCAPE = re.compile(rb"\x1b(\[[0-9;?]*[A-Za-z]|[=>]|\][^\x07]*\x07)")
 WAIT_S = 30.0
 
@@ -57,10 +59,11 @@ class Terminal:
 
     def until_idle(self) -> None:
         """Wait until the program blocks. Python misses a Ctrl-C between a prompt and its read."""
-        deadline, program = time.monotonic() + WAIT_S, psutil.Process(self.process.pid)
-        while program.status() not in (psutil.STATUS_SLEEPING, psutil.STATUS_ZOMBIE):
-            assert time.monotonic() < deadline, "the program never waits"
-            time.sleep(0.01)
+        program, idle = (
+            psutil.Process(self.process.pid),
+            (psutil.STATUS_SLEEPING, psutil.STATUS_ZOMBIE),
+        )
+        assert eventually(lambda: program.status() in idle, WAIT_S), "the program never waits"
 
     def hang_up(self) -> None:
         """Close the terminal, as closing its window does."""
