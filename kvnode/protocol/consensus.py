@@ -214,7 +214,7 @@ class Votes(Wire, frozen=True, tag=142):
 
 
 class WantRegister(Wire, frozen=True, tag=143):
-    """The sender's round for this key waits for another node's. Later requests let it go first."""
+    """The sender's round for this key waits for another node's round or commit. Later ones let it go first."""
 
     rules = Rules(Role.NODE, EpochRule.NONE)
 

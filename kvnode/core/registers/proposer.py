@@ -86,7 +86,7 @@ from kvnode.core.values.consensus import (
 )
 from kvnode.core.values.witnesses import CONFIRMED, same_proposal, with_bits
 from kvnode.protocol import causes
-from kvnode.protocol.consensus import ProposeRegisters
+from kvnode.protocol.consensus import ProposeRegisters, WantRegister
 from kvnode.protocol.failures import Failure
 from kvnode.protocol.messages import Get, Got, Put
 from kvnode.protocol.transactions import SWAP
@@ -98,6 +98,7 @@ from kvnode.protocol.types import (
     Millis,
     NodeId,
     Record,
+    Time,
     decode_stored_record,
     encode_record,
     expired,
@@ -165,6 +166,22 @@ class Proposer:
             one.needs_prepare = settled
             one.awaited = False
             self.begin(one)
+
+    def announce_waiting_writes(self, coordinator: NodeId, keys: list[bytes]) -> None:
+        """Tell a node that begins a commit without locks which of its keys have a waiting write here.
+
+        Such commits can follow each other so closely that a key is never free. The release of the last
+        one may have come in this turn, and then the writes that it has woken are in `filling`.
+        """
+        if not (self.waiters.count or self.filling):
+            return
+        ranks: dict[bytes, Time] = {}
+        for operation in (*self.waiters.all, *self.filling):
+            key = operation.ask.key
+            if operation.met is not None and type(operation.ask) is Put:
+                ranks[key] = min(operation.began, ranks.get(key, operation.began))
+        for key in filter(ranks.__contains__, keys):
+            self._outbox.send(coordinator, WantRegister(key, ranks[key]))
 
     def expire(self, key: bytes) -> None:
         """Read a key that nobody reads: that deletes an expired value, and settles an intent."""

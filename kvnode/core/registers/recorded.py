@@ -68,8 +68,13 @@ class RecordCommits:
         self.releases = Releases(local, proposer, self.majorities, settle)
 
     def begin(self, keys: Collection[bytes]) -> Coroutine[StagedCommit | RecordCommit]:
-        """An attempt for a batch that expects to use these keys."""
+        """An attempt for a batch that expects to use these keys.
+
+        It takes over no record for whose key a write waits, or a series would never leave that key free.
+        """
         if self.takes(keys):
+            if awaited := self.proposer.open_prepares.awaited(self.releases.open, keys):
+                yield from self.releases.await_removal(awaited)
             return RecordCommit(self)
         if self.releases.open:
             yield from self.releases.await_removal(keys)
@@ -332,6 +337,7 @@ class RecordCommit(CommitAttempt):
                 local.contention.leave_to_locks(key, local.now)
             return False
         for key in replaced:
+            local.counters["records_replaced"] += 1
             self._releases.end(self._records.pop(key), is_gone=True)
         return True
 

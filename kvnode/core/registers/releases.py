@@ -111,7 +111,7 @@ class Releases:
             self.hurry(self.open[key])
 
     def await_removal(self, keys: Iterable[bytes]) -> Coroutine[None]:
-        """Wait until these keys are no longer reserved for a record, as a commit in one round needs."""
+        """Wait until these keys are no longer reserved for a record, and their writes have been woken."""
         records = [self.open[key] for key in keys if key in self.open]
         for record in records:
             record.ended = record.ended or Future()

@@ -154,6 +154,13 @@ class OpenPrepares:
         """Those of these keys for which a round waits."""
         return [key for key in self.yielding if key in keys] if self.yielding else []
 
+    def awaited(self, locked: Container[bytes], keys: Iterable[bytes]) -> list[bytes]:
+        """Those of these keys that are `locked`, and for which a round of any node waits."""
+        if not (self.yielding or self._rounds):
+            return []
+        waiting = self.yielding, *self._rounds.values()
+        return [key for key in keys if key in locked and any(key in each for each in waiting)]
+
     def on_want(self, sender: NodeId, want: WantRegister) -> None:
         """Another node's round waits."""
         self.note(sender, (want.key,), (want.rank,))

@@ -90,7 +90,7 @@ class Registering:
             from_node(m.PrepareRegisters, self._on_prepare),
             from_node(m.AcceptRegisters, self.acceptor.on_accept),
             from_node(m.ProposeRegisters, self._on_propose),
-            from_node(m.StageRegisters, self._on_propose),
+            from_node(m.StageRegisters, self._on_stage),
             from_node(m.AdvanceRegisters, self.acceptor.on_advance),
             from_node(m.PrepareTransaction, self._on_prepare_transaction),
             from_node(m.ReleaseRegisters, self.acceptor.on_advance),
@@ -109,11 +109,18 @@ class Registering:
 
     def _on_prepare_transaction(self, sender: NodeId, request: m.PrepareTransaction) -> None:
         self._accept_own_first(request.keys)
+        self.proposer.announce_waiting_writes(sender, request.keys)
         self.acceptor.on_prepare_transaction(sender, request)
 
+    def _on_stage(self, sender: NodeId, request: m.StageRegisters) -> None:
+        self._accept_own_first(request.keys)
+        self.proposer.announce_waiting_writes(sender, request.keys)
+        self.acceptor.on_accept(sender, request)
+
     def _on_want(self, sender: NodeId, want: m.WantRegister) -> None:
+        """A commit by a record reserves keys of other nodes, too, and the next one has to let the round in."""
         routes = self._local.routes
-        if routes.partition(want.key) in routes.held:
+        if routes.partition(want.key) in routes.held or want.key in self.proposer.reserved:
             self.proposer.open_prepares.on_want(sender, want)
         else:
             self._local.contention.leave_to({sender}, want.key, self._local.now)
