@@ -123,13 +123,22 @@ class TlsSocket(ssl.SSLSocket):
                         break
         return sent
 
+    def shutdown(self, how: int) -> None:
+        """End TLS, and shut the socket down."""
+        self._notify_close()
+        super().shutdown(how)
+
     def close(self) -> None:
-        """Send `close_notify` if the kernel takes it at once, and close."""
+        """End TLS, and close."""
+        self._notify_close()
+        super().close()
+
+    def _notify_close(self) -> None:
+        """Send `close_notify` if the kernel takes it at once."""
         if self._established:
             self._established = False
             with suppress(OSError, ValueError):  # the client's own one is not waited for
                 self.unwrap()
-        super().close()
 
     def _shake_hands(self, login: Login) -> None:
         if self.budget.left_s <= 0:

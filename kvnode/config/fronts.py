@@ -32,6 +32,12 @@ PIPELINE_STALL_MS = 1_000
 UNSENT_MS_MAX = 60_000
 """A client that has replies to read, and neither reads nor sends for so long, is disconnected."""
 
+CLOSING_MS_MAX = 30_000
+"""How long a connection that the node has ended may take to get its last replies. Then it is closed."""
+
+CLOSING_QUIET_MS = 100
+"""How long its client must have sent nothing before it is closed earlier."""
+
 DOOR_IDLE_S, DOOR_PROBE_S = 60, 10
 """After how many seconds of silence TCP probes a client of a front door, and how often. After
 `KEEPALIVES` probes without an answer its connection is closed."""

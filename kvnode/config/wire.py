@@ -71,9 +71,8 @@ STOP_VOTES_MS = 200
 STOP_NOTICES_MS = 4_000
 """After so long it publishes no more and tells the members so, even if clients still wait for replies."""
 
-STOP_QUIET_MS, STOP_LINGER_MS = 100, 500
-"""How long a client of a protocol port must have sent nothing before its socket is closed; and how much
-of `STOP_S_MAX` is left to ZeroMQ for its last frames."""
+STOP_LINGER_MS = 500
+"""How much of `STOP_S_MAX` is left to ZeroMQ for its last frames."""
 
 ENDING_S_MAX = 2.0
 """Longest that an ending process waits for its disk and its sockets to let go. Then the kernel

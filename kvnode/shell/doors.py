@@ -27,7 +27,7 @@ from kvnode.fronts.protocols import DESKS
 from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.reports import DoorView
 from kvnode.protocol.types import Millis
-from kvnode.shell.closing import LingeringSockets, has_hung_up, unread_bytes
+from kvnode.shell.closing import has_hung_up, has_undelivered, unread_bytes
 from kvnode.shell.descriptors import DescriptorLimit
 
 TOO_MANY_CLIENTS = {
@@ -36,6 +36,7 @@ TOO_MANY_CLIENTS = {
     "memcached": b"ERROR Too many open connections\r\n",
     "dynamodb": b"HTTP/1.1 503 Too many open connections\r\nContent-Length: 0\r\n\r\n",
 }
+DISCARD_BYTES = 1024 * 1024
 Admit = Callable[[str, socket.socket, Connection], socket.socket]
 """Gives a new connection of a protocol its login, and returns the socket to use: TLS, perhaps."""
 
@@ -86,8 +87,7 @@ class TcpSockets:
         self._limit = DescriptorLimit()
         self._warn_at: Millis = 0
         """Before this time no further warning about connections is given."""
-        self._lingering: LingeringSockets | None = None
-        """None until the node stops."""
+        self._discarded = bytearray(DISCARD_BYTES)
 
     def descriptors(self) -> list[tuple[int, int]]:
         """What the loop has to poll: descriptors, each with its events."""
@@ -157,28 +157,26 @@ class TcpSockets:
         except OSError:
             return ("gone", 0), ("gone", 0), tcp.fileno()
 
-    def close(self, client: PortClient, now: Millis) -> None:
-        if self._lingering is None:
-            _socket_of(client).close()
-        else:
-            self._lingering.add(_socket_of(client), now)
+    def end_output(self, client: PortClient) -> None:
+        _socket_of(client).shutdown(socket.SHUT_WR)
+
+    def discard_input(self, client: PortClient) -> int:
+        """Below TLS, if there is any: nothing needs to be decrypted."""
+        return socket.socket.recv_into(_socket_of(client), self._discarded)
+
+    def has_undelivered(self, client: PortClient) -> bool:
+        return has_undelivered(_socket_of(client))
+
+    def close(self, client: PortClient) -> None:
+        _socket_of(client).close()
 
     def stop(self) -> None:
-        self._lingering = LingeringSockets()
         for listener in self.listeners.values():
             listener.close()
-
-    def is_closing(self, now: Millis) -> bool:
-        if self._lingering is not None:
-            self._lingering.tend(now)
-        return bool(self._lingering)
 
     def release(self) -> None:
         """Close whatever is left."""
-        for listener in self.listeners.values():
-            listener.close()
-        if self._lingering is not None:
-            self._lingering.close()
+        self.stop()
         self._selector.close()
 
 

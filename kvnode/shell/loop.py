@@ -13,7 +13,7 @@ from __future__ import annotations
 import math
 import os
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sized
 from itertools import chain
 from typing import Any
 
@@ -81,6 +81,7 @@ class Loop:
         self._doors = doors
         if doors is not None:
             doors.attach(self._local)
+        self._closing: Sized = () if doors is None else doors.closing.connections
         self._local.activity.directory = ConnectedClients(self._sockets, doors)
         self._monitor = monitor
         self.recorder: Recorder | None = None
@@ -316,7 +317,7 @@ class Loop:
             return 0
         now = self._local.now
         bound = self._faults.patience(now) if self._faults.active else config.POLL_MS_MAX
-        if self._stop_by:
+        if self._stop_by or self._closing:
             bound = min(bound, config.SLOW_TICK_MS)
         if self.recorder is not None and self.recorder.reads:
             bound = min(bound, config.HISTORY_POLL_MS)

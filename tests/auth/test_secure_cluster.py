@@ -226,6 +226,20 @@ def test_redis_clients_log_in_over_tls_and_keep_to_their_roles(secure: Secure) -
         nobody.get("big0")
 
 
+def test_a_client_that_sends_more_after_quit_gets_its_replies_over_tls(secure: Secure) -> None:
+    password = secure.cluster.keys.password_file("admin").read_text().strip().encode()
+    echoes = b"ECHO %b\r\n" % (b"x" * 50_000) * 10
+    with secure.redis("admin") as admin, secure.tls(REDIS_PORTS) as slow:
+        slow.sendall(b"AUTH admin %b\r\nCLIENT SETNAME slow\r\n" % password)
+        assert eventually(lambda: any(each["name"] == "slow" for each in admin.client_list()))
+        slow.sendall(echoes + b"QUIT\r\n")
+        assert eventually(lambda: all(each["name"] != "slow" for each in admin.client_list()))
+
+        replies = until_closed(slow, b"PING\r\n")
+
+    assert replies.count(b"x") == 500_000 and replies.endswith(b"+OK\r\n")
+
+
 def test_a_wrong_password_again_and_again_ends_each_connection(secure: Secure) -> None:
     for _ in range(10):
         told = until_closed(secure.tls(REDIS_PORTS), b"AUTH admin guess\r\n" * 50)

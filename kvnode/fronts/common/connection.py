@@ -319,4 +319,4 @@ class Guests(Protocol):
         """Their commands since the boot."""
 
     def dismiss(self, number: int) -> None:
-        """End a connection. If it has just asked for that, it still gets its reply."""
+        """End a connection. The commands that have begun are answered, and no other begins."""

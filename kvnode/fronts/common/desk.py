@@ -132,6 +132,16 @@ class Desk:
         self.connection.end()
         self._begins_until = wall + config.STOP_PIPELINE_MS
 
+    def dismiss(self) -> None:
+        """Like `stop`, but no further command of an accepted pipeline begins."""
+        self.connection.end()
+        self._begins_until = 0
+
+    @property
+    def is_flushing(self) -> bool:
+        """Whether a flush is looking for further keys to delete."""
+        return any(type(asked[0]) is Walk and asked[0].deletes for asked in self._asked.values())
+
     @property
     def awaits_answer(self) -> bool:
         """Whether the node has been asked anything that it has not answered."""

@@ -337,6 +337,10 @@ class HttpDesk(Desk):
         """The node stops."""
         self.connection.stop()
 
+    def dismiss(self) -> None:
+        """The request under way is the last one."""
+        self.connection.stop()
+
     def hear(self, messages: Sequence[Any], wall: WallMillis) -> None:
         """The node's answer. It is `Failed` after a bug."""
         for message in messages:

@@ -35,6 +35,7 @@ from kvnode.fronts.ports.clients import (
     Socket,
     address_text,
 )
+from kvnode.fronts.ports.closing import LingeringClose
 from kvnode.fronts.ports.fanout import ChunkQueue, SharedChunks
 from kvnode.fronts.ports.inputs import InputMemory
 from kvnode.fronts.ports.overdue import OverdueInput
@@ -58,8 +59,8 @@ class Ports:
         "_listened_at", "_lone", "_lone_messages", "_memory", "_now", "_number", "_overdue",
         "_read_ahead_room", "_recovers_until", "_resting", "_resumed", "_rid", "_rng", "_selected",
         "_selected_at", "_shares_from", "_sockets", "_stopping", "_tell", "_unaccepted", "_unread",
-        "_unwatched", "_wall", "_withheld", "buffered", "bugs", "clients", "counts", "largest_pair_bytes",
-        "oversized", "paged_keys", "ports", "usage_of", "warnings",
+        "_unwatched", "_wall", "_withheld", "buffered", "bugs", "clients", "closing", "counts",
+        "largest_pair_bytes", "oversized", "paged_keys", "ports", "usage_of", "warnings",
     )  # fmt: skip
 
     def __init__(self, sockets: Sockets, rng: Random, tell: Tell) -> None:
@@ -101,8 +102,9 @@ class Ports:
         self.buffered = 0
         """The bytes in all connections' own buffers when they were counted, once in a turn, plus what
         subscribers have got since."""
-        self._dismissed: list[PortClient] = []
-        """Connections that somebody has ended. They may be in use until the turn is over."""
+        self._dismissed: dict[PortClient, Millis] = {}
+        """Connections that somebody has ended, and when. Their commands may still be under way."""
+        self.closing = LingeringClose(sockets)
         self._unread: dict[PortClient, None] = {}
         """Clients that have replies to take, or a backlog."""
         self._unwatched: dict[PortClient, None] = {}
@@ -157,6 +159,7 @@ class Ports:
         return [
             client.visitor(self._now, *self._sockets.describe(client))
             for client in self.clients.values()
+            if client not in self._dismissed
         ]
 
     @property
@@ -213,11 +216,13 @@ class Ports:
         return self._lone.get(rid) if name == SHARED else self.clients.get(ClientId(name))
 
     def dismiss(self, number: int) -> None:
-        """End a connection. If it has just asked for that, it still gets its reply."""
+        """End a connection. The commands that have begun are answered, and no other begins."""
         client = self.clients.get(ClientId(MARK + b"%d" % number))
-        if client is not None:
-            client.closes = True
-            self._dismissed.append(client)
+        if client is not None and client not in self._dismissed:
+            self._dismissed[client] = self._now
+            client.backlog.clear()
+            client.desk.dismiss()
+            self._resumed[client] = None
 
     def has_left(self, name: bytes, rid: int) -> bool:
         """Whether the client of a request that is not answered yet is seen to have closed."""
@@ -242,17 +247,18 @@ class Ports:
     @property
     def drained(self) -> bool:
         """Whether every client of a stopping node has its replies."""
-        return not (self._sockets.is_closing(self._now) or self.clients)
+        return not (self.clients or self.closing.connections)
 
     @property
     def timed(self) -> bool:
         """Whether a connection waits for nothing but time."""
-        return bool(self._withheld)
+        return bool(self._withheld or self._dismissed or self.closing.connections)
 
     def close(self) -> None:
         """Close every connection."""
         for client in list(self.clients.values()):
             self._close(client)
+        self.closing.close_all()
 
     # ---- time ------------------------------------------------------------------------------
 
@@ -262,8 +268,10 @@ class Ports:
         deaf: the node has not looked at its sockets in this turn.
         """
         self._now, self._wall, self.oversized.wall = now, wall, wall
-        while self._dismissed:
-            self._close(self._dismissed.pop())
+        if self._dismissed:
+            self._close_dismissed(now)
+        if self.closing.connections:
+            self.closing.on_turn(now)
         if not deaf:
             if now - self._listened_at >= config.FRONT_TIMEOUT_MS:
                 self._after_stall(now)
@@ -280,6 +288,13 @@ class Ports:
             for port in self.ports.values():
                 port.count(passed)
             self._close_departed_waiters()
+
+    def _close_dismissed(self, now: Millis) -> None:
+        """A flush is not waited for: to end its connection is the operator's way to abort it."""
+        for client, since in list(self._dismissed.items()):
+            desk = client.desk
+            if desk.connection.idle or desk.is_flushing or now - since >= config.CLOSING_MS_MAX:
+                self._close(client)
 
     def _after_stall(self, now: Millis) -> None:
         """The node has not read for long, so all that waits in it or in its sockets is overdue."""
@@ -363,13 +378,16 @@ class Ports:
         """Keep what clients leave unread within its limit. Disconnect those that do nothing at all,
         and return who they were.
         """
-        if not (self._unread or self._crowded or self.buffered):
+        if not (self._unread or self._crowded or self.buffered or self.closing.buffered):
             return []
         clients = list(self._unread)
         self.buffered = sum([len(client.out) + len(client.backlog) for client in clients])
+        self.buffered += self.closing.buffered
         if self._memory is not None:
             self._memory.at_ports = self.kept_bytes if self.buffered else 0
         was, self._crowded = self._crowded, self.kept_bytes >= config.PIPELINE_BYTES_MAX
+        if self._crowded and self.closing.buffered:
+            self.closing.shed()
         for client in clients if was or self._crowded else ():
             if self._crowded and client.behind and now - client.moved_at > config.PIPELINE_STALL_MS:
                 client.desk.connection.refuse()
@@ -457,8 +475,9 @@ class Ports:
         if port in self._resting:
             return
         for _ in range(config.TURN_ACCEPTS_MAX):
+            sockets = len(self.clients) + len(self.closing.connections)
             try:
-                accepted = self._sockets.accept(port, len(self.clients), now)
+                accepted = self._sockets.accept(port, sockets, now)
             except BlockingIOError:
                 self._unaccepted.pop(port, None)
                 return
@@ -621,13 +640,12 @@ class Ports:
             )
             self._cut_off(client)
         elif connection.listener is not None and connection.listener.abandoned:
-            owes_replies = self._stopping and client.out
-            if not owes_replies:
-                self._close(client)
+            self._close(client)
         return client.name in self.clients
 
     def _shed_subscribers(self) -> None:
         """All clients together have too much unread: close the subscribers that are furthest behind."""
+        self.closing.shed()
         clients = list(self._unread)
         subscribers = [client for client in clients if any(client.desk.connection.subscribed)]
         subscribers.sort(key=lambda client: client.unsent)
@@ -637,7 +655,8 @@ class Ports:
             self.buffered -= len(client.out) + len(client.backlog)
             self._cut_off(client)
             closed += 1
-        self.warnings.append(SLOW_SUBSCRIBERS_CLOSED(limit_mb=limit >> 20, subscribers=closed))
+        if closed:
+            self.warnings.append(SLOW_SUBSCRIBERS_CLOSED(limit_mb=limit >> 20, subscribers=closed))
 
     # ---- answering -------------------------------------------------------------------------
 
@@ -789,15 +808,25 @@ class Ports:
         return []
 
     def _cut_off(self, client: PortClient) -> None:
-        """Close the connection of a client that reads too slowly."""
+        """Close the connection of a client that reads too slowly, without waiting for it."""
         if client.name in self.clients and any(client.desk.connection.subscribed):
             client.port.cut_off += 1
             self.usage_of(client).cut_off += 1
-        self._close(client)
+        if self._forget(client):
+            client.drop_output()
+            self._sockets.close(client)
 
     def _close(self, client: PortClient) -> None:
+        """End a connection. Its client still gets the replies that are ready."""
+        ended_at = self._dismissed.get(client, self._now)
+        if self._forget(client):
+            self.closing.add(client, self._now, ended_at)
+
+    def _forget(self, client: PortClient) -> bool:
+        """Release all that a connection has but its socket and its replies. False if that is done."""
         if self.clients.pop(client.name, None) is None:
-            return
+            return False
+        self._dismissed.pop(client, None)
         client.port.connections -= 1
         client.ended = True
         self._collect(client)
@@ -808,7 +837,7 @@ class Ports:
         if self._inputs is not None:
             self._inputs.release(client)
         self._withheld.pop(client, None)
-        client.drop_output()
+        client.backlog.clear()
         self._select(client, 0)
         self._unwatched.pop(client, None)
-        self._sockets.close(client, self._now)
+        return True

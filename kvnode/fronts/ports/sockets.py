@@ -45,11 +45,19 @@ class Sockets(Protocol):
     def describe(self, client: PortClient) -> tuple[Endpoint, Endpoint, int]:
         """The client's end, the node's end, and the descriptor."""
 
-    def close(self, client: PortClient, now: Millis) -> None:
-        """Close a connection that is not watched."""
+    def end_output(self, client: PortClient) -> None:
+        """Send the end of the stream behind all replies. Raises `OSError` if the client has gone."""
+
+    def discard_input(self, client: PortClient) -> int:
+        """Drop bytes that have arrived, and return their number; 0 after the client's close. Raises
+        as `Socket.recv` does.
+        """
+
+    def has_undelivered(self, client: PortClient) -> bool:
+        """Whether a reset would lose bytes that were sent to the client."""
+
+    def close(self, client: PortClient) -> None:
+        """Close a connection that is not watched. Unread or later input resets it."""
 
     def stop(self) -> None:
-        """Close all ports, none of which is watched. From now on, `close` loses no reply."""
-
-    def is_closing(self, now: Millis) -> bool:
-        """After `stop`: whether the replies of a closed connection are still on their way."""
+        """Close all ports, none of which is watched."""

@@ -1,7 +1,8 @@
 """Blocking pops and moves: BLPOP and its relatives.
 
-Promises: waiting writes nothing, and an element is taken by one ordinary pop. Never: repeats a pop that
-may have been carried out, or begins one for a client that has left, or at a node that stops.
+Promises: waiting writes nothing, and an element is taken by one ordinary pop. The reply is null only if
+each key was found empty. Never: repeats a pop that may have been carried out, or begins one for a client
+that has left, or at a node that stops.
 
     join the queues ─► read the lengths ─► pop the first key with elements ─► reply
                              ▲    │ all empty        │ another client was quicker
@@ -13,7 +14,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import NamedTuple
+from typing import NamedTuple, TypeGuard
 
 from kvnode import config
 from kvnode.core.functions import GONE, Problem, Reply
@@ -122,7 +123,7 @@ def awaited_keys(keys: Args, db: int) -> tuple[bytes, ...]:
     return tuple(stored_key(db, key) for key in keys)
 
 
-def was_held_up(reply: Reply) -> bool:
+def was_held_up(reply: Reply) -> TypeGuard[Problem]:
     """Whether a command has done nothing, because others used its keys or its time ran out."""
     if not isinstance(reply, Problem) or reply.code not in ("TRYAGAIN", "CLUSTERDOWN"):
         return False
@@ -141,6 +142,10 @@ class BlockingPop:
         self._waited = False
         self._held_up = 0
         """How often that has happened since it last slept."""
+        self._obstacle: Problem | None = None
+        """The error of the last try, if that was held up."""
+        self._found_empty: set[bytes] = set()
+        """The keys that have had nothing for this command at some moment."""
 
     def request(self) -> Request:
         """Ask the node when to read the keys."""
@@ -148,12 +153,36 @@ class BlockingPop:
 
     def _read(self, woken: Reply) -> Request:
         if woken == POP_FIRST and not self._listener.ended:
-            pop = self._pop.take(self._pop.keys[0])
-            return Then(in_database(pop, self._db), self._after_guess)
-        if woken not in (READ_KEYS, POP_FIRST):
-            self._listener.blocked = False
-            return Known(woken if isinstance(woken, Problem) else NO_ARRAY)
-        return self._read_before(len(self._stored))
+            return self._take(self._pop.keys[0], self._after_guess)
+        if woken in (READ_KEYS, POP_FIRST):
+            return self._read_before(len(self._stored))
+        self._listener.blocked = False
+        return Known(woken) if isinstance(woken, Problem) else self._after_timeout()
+
+    def _after_timeout(self, reply: Reply = None) -> Request:
+        """The wait is over. A key that was never found empty gets a pop before the reply can be null:
+        the time may have gone into lost races for the keys before it.
+        """
+        if reply is not None:
+            return Known(reply)
+        untried = [key for key in self._pop.keys if key not in self._found_empty]
+        if not untried:
+            return Known(NO_ARRAY)
+        if self._obstacle is not None:
+            return Known(self._obstacle)
+        if self._listener.ended:
+            self._listener.blocked = True  # so the connection closes without a reply
+            return self.request()
+        return self._take(untried[0], self._after_timeout)
+
+    def _take(self, key: bytes, then: Callable[[Reply], Request]) -> Request:
+        def on_reply(reply: Reply) -> Request:
+            if reply is None:
+                self._found_empty.add(key)
+                self._obstacle = None
+            return then(reply)
+
+        return Then(in_database(self._pop.take(key), self._db), on_reply)
 
     def _after_guess(self, reply: Reply) -> Request:
         return self._read(READ_KEYS) if reply is None else self._popped(reply)
@@ -173,17 +202,16 @@ class BlockingPop:
         if self._listener.abandoned:
             return self.request()
         for place, length in enumerate(lengths):
-            if length == WRONG_TYPE and self._waited:
-                continue
-            if isinstance(length, Problem):
+            if not length or (length == WRONG_TYPE and self._waited):
+                self._found_empty.add(self._pop.keys[place])
+            elif isinstance(length, Problem):
                 return self._popped(length)
-            if length:
+            else:
                 # Earlier keys go first, and may have been read before a push that came before this one.
                 return self._read_before(place)
         if len(lengths) < len(self._stored):
             self._listener.blocked = False
-            pop = self._pop.take(self._pop.keys[len(lengths)])
-            return Then(in_database(pop, self._db), self._popped)
+            return self._take(self._pop.keys[len(lengths)], self._popped)
         self._listener.blocked = self._waited = True
         self._held_up = 0
         return self.request()
@@ -191,6 +219,7 @@ class BlockingPop:
     def _popped(self, reply: Reply) -> Request:
         if was_held_up(reply) and self._held_up < config.BLOCKING_RETRIES_MAX:
             self._held_up += 1
+            self._obstacle = reply
         elif reply is not None:
             return self._finish(reply)
         # The write that emptied the key wakes only the first waiter, and other keys may have elements.

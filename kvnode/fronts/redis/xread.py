@@ -1,8 +1,9 @@
 """XREAD and XREADGROUP: the next entries of some streams, and with BLOCK the wait for them.
 
 Promises: `$` is the last id at the first read, so no entry is missed while the client waits. Every
-XREAD gets every entry. Never: waits in a transaction or a script, repeats a delivery that may have been
-carried out, or begins one for a waiting client that has left.
+XREAD gets every entry. The reply is null only after a read that has found nothing in any stream.
+Never: waits in a transaction or a script, repeats a delivery that may have been carried out, or begins
+one for a waiting client that has left.
 """
 
 from __future__ import annotations
@@ -210,7 +211,10 @@ class BlockingGroupRead:
         value_type = GROUP_WAITER + read.group
         self._wait = AwaitKeys(awaited_keys(read.keys, db), value_type, read.timeout_ms or 0)
         self._waited = False
+        """Whether it has found nothing in any of its streams."""
         self._held_up = 0
+        self._obstacle: Problem | None = None
+        """The error of the last try that was held up."""
 
     def request(self) -> Request:
         """Ask the node when to read the streams."""
@@ -219,7 +223,9 @@ class BlockingGroupRead:
     def _woken(self, woken: Reply) -> Request:
         if woken not in (READ_KEYS, POP_FIRST):
             self._listener.blocked = False
-            return Known(woken if isinstance(woken, Problem) else NO_ARRAY)
+            if isinstance(woken, Problem):
+                return Known(woken)
+            return Known(NO_ARRAY if self._waited else self._obstacle)
         if not self._waited:
             return self._deliver()
         runs = tuple(Run(key, COUNT_NEW, (key, self._read.group)) for key in self._read.keys)
@@ -248,6 +254,7 @@ class BlockingGroupRead:
             return self._sleep()
         if was_held_up(reply) and self._held_up < config.BLOCKING_RETRIES_MAX:
             self._held_up += 1
+            self._obstacle = reply
             return Then(replace(self._wait, at_once=True), self._woken)
         self._listener.blocked = False
         return Then(EndWait(), lambda _: Known(reply))

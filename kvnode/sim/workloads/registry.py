@@ -10,6 +10,7 @@ from kvnode.sim.workloads.base import Workload
 from kvnode.sim.workloads.cache import CacheClients
 from kvnode.sim.workloads.connections import ConnectionClients
 from kvnode.sim.workloads.crowd import Crowd
+from kvnode.sim.workloads.endings import EndingClients
 from kvnode.sim.workloads.groups import GroupClients
 from kvnode.sim.workloads.jobs import JobClients
 from kvnode.sim.workloads.lifetimes import LifetimeClients
@@ -22,6 +23,7 @@ from kvnode.sim.workloads.shared.checker import SharedChecker
 from kvnode.sim.workloads.shared.clients import SharedClients
 from kvnode.sim.workloads.sizes import SizeClients
 from kvnode.sim.workloads.tables import TableClients
+from kvnode.sim.workloads.timeouts import TimeoutClients
 from kvnode.sim.workloads.transactions import TransactionClients
 from kvnode.sim.workloads.watcher import WatchClients
 
@@ -40,6 +42,8 @@ WORKLOADS: tuple[type[Workload], ...] = (
     RedisClients,
     TransactionClients,
     SentinelClients,
+    EndingClients,
+    TimeoutClients,
     Nemesis,
     TurnChecker,
     SizeClients,

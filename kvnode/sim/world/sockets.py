@@ -1,7 +1,8 @@
 """The sockets of a simulated node's ports.
 
 Promises: as in TCP, bytes keep their order, a socket holds only so many of them, and a client's close
-arrives behind all that it has sent. Never: decides about a connection: `fronts/ports` does, as on real nodes.
+arrives behind all that it has sent. Input that a closed socket holds or gets resets the connection, which
+loses the replies that the client has not read. Never: decides about a connection: `fronts/ports` does.
 """
 
 from __future__ import annotations
@@ -45,6 +46,8 @@ class SimSocket:
                 self.incoming += data
                 self.ended |= not data
             self._sockets.activate(self)
+        elif data:
+            self.wire.reset()
 
     @property
     def events(self) -> int:
@@ -153,26 +156,39 @@ class SimSockets:
     def describe(self, client: PortClient) -> tuple[Endpoint, Endpoint, int]:
         return client.peer, ("node", 0), 0
 
-    def close(self, client: PortClient, now: Millis) -> None:
-        connection = client.desk.connection
-        has_reason = _socket_of(client).ended or connection.listener is not None or self._stopped
+    def end_output(self, client: PortClient) -> None:
+        socket, connection = _socket_of(client), client.desk.connection
+        has_reason = socket.ended or connection.listener is not None or self._stopped
         was_ended = connection.hung_up or client.desk.abandoned  # by `failover.py` or `overdue.py`
-        assert has_reason or was_ended, f"a node sends a client away after {connection.command!r}"
+        assert has_reason or was_ended or socket.wire.expects_close, (
+            f"a node sends a client away after {connection.command!r}"
+        )
+        socket.wire.close()
+
+    def discard_input(self, client: PortClient) -> int:
+        return len(_socket_of(client).recv(BUFFER_BYTES))
+
+    def has_undelivered(self, client: PortClient) -> bool:
+        wire = _socket_of(client).wire
+        return bool(wire.unread_bytes) and not wire.left
+
+    def close(self, client: PortClient) -> None:
+        self.end_output(client)
         self._close(_socket_of(client))
 
     def _close(self, socket: SimSocket) -> None:
         del self.open[socket]
         self._active.pop(socket, None)
-        socket.wire.close()
+        if socket.incoming:
+            socket.wire.reset()
+        else:
+            socket.wire.close()
 
     def stop(self) -> None:
         self._stopped = True
         while self._unaccepted:
             for socket in self._unaccepted.popitem()[1]:
                 self._close(socket)
-
-    def is_closing(self, now: Millis) -> bool:
-        return False
 
     def release(self) -> None:
         """The process ends, and with it every connection."""

@@ -1,7 +1,7 @@
 """The wires on which simulated Redis, memcached and DynamoDB clients reach a node.
 
 Promises: a wire keeps the order of its bytes, cuts them anywhere, and ends with the node's process.
-Never: loses bytes of a wire that lasts, or limits them: buffers belong to `sockets.py`.
+Never: loses bytes of a wire that is not reset, or limits them: buffers belong to `sockets.py`.
 """
 
 from __future__ import annotations
@@ -49,7 +49,11 @@ class GuestWire:
         """Whether the client has closed both sides."""
         self.reads = True
         """False while the client leaves its replies in its socket."""
+        self.expects_close = False
+        """Whether the client has sent something after which the node may end the connection."""
         self._unread = bytearray()
+        self._is_ending = False
+        """Whether the node's end of the stream is on its way, or waits behind `_unread`."""
         self.on_message: Callable[[list[bytes] | ErrorReply], None] | None = None
         """Of a subscriber: gets each message, and `NO_REPLY` when the connection ends."""
         self._timeline = timeline
@@ -111,6 +115,8 @@ class GuestWire:
             self._carry(self._deliver, bytes(self._unread))
             self._carry(self._arrive, None)
             self._unread.clear()
+            if self._is_ending:
+                self._carry(self._closed)
 
     def reply(self, data: bytes) -> None:
         """The node sends bytes to the client."""
@@ -125,8 +131,16 @@ class GuestWire:
 
     def close(self) -> None:
         """The node ends the connection. What it has sent before still arrives."""
-        self.resume_reading()
-        self._carry(self._closed)
+        if not (self._is_ending or self._unread):
+            self._carry(self._closed)
+        self._is_ending = True
+
+    def reset(self) -> None:
+        """The node's kernel aborts the connection. The replies that are not read yet are lost."""
+        if self._unread:
+            self._unread.clear()
+            self._is_ending = False
+        self.close()
 
     def _carry(self, act: Act, *args: object) -> None:
         self._last = max(self._last, self._timeline.now + self._rng.randint(*TAKES))

@@ -24,14 +24,19 @@ class ServedNode(ExitStack):
         self.doors = Doors(Random(1), lambda connection, ask: None)
         self.doors.attach(self.hand.node.local)
         self.callback(self.doors.close)
-        self.doors.open("redis", "127.0.0.1", 0, RedisConnection)
-        ((self._door, self._listener),) = self.doors.tcp.listeners.items()
-        self._listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65_536)
+        self.use_port("redis", RedisConnection)
         self.driver = Driver(self.hand.node, self, self, self._look)
         self.now = 1_000
         self.commits = True
         self.submitted = self.durable = 0
         self.native_replies: list = []
+
+    def use_port(self, protocol: str, speaks: Callable) -> None:
+        """Open a port, to which all further clients connect."""
+        self.doors.open(protocol, "127.0.0.1", 0, speaks)
+        self._door = self.doors.ports[protocol]
+        self._listener = self.doors.tcp.listeners[self._door]
+        self._listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65_536)
 
     def _look(self, _: object) -> None:
         self.doors.on_turn(self.now, WALL + self.now)
