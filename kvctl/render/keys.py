@@ -146,7 +146,8 @@ def siblings_text(item: Item) -> str:
         for s in item.siblings
     ]
     merged = suggest("  kvctl put {} MERGED --context {}", item.key, item.context)
-    return "\n".join([*lines, "merge them, then:", merged])
+    edit = suggest("  kvctl edit {}", item.key)
+    return "\n".join([*lines, "merge them in your editor:", edit, "or write the result:", merged])
 
 
 def written_view(command: str, written: Written, *, best_effort: bool) -> View:

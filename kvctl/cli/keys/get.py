@@ -159,7 +159,8 @@ def undecided(item: Item, *, listed: bool) -> Conflict:
     text = f"the key has {len(item.siblings)} siblings"
     if listed:
         return Conflict(f"{text}\n{siblings_text(item)}")
-    return Conflict(text, "merge the values, and put the result with this context")
+    edit = suggest("kvctl edit {}", item.key)
+    return Conflict(text, f"{edit}, or merge the values, and put the result with this context")
 
 
 def print_pieces(pieces: Iterable[bytes], *, raw: bool) -> None:

@@ -1,4 +1,5 @@
-"""The commands that fingers type first: those of redis-cli, kubectl, nodetool, etcdctl and the shell.
+"""The commands that fingers type first: those of redis-cli, kubectl, nodetool, etcdctl, the shell
+and textbooks.
 
 Promises: `kvctl set k v` does what its user means, or says which command does. Never: has a help text
 for these words, since each thing has one name there; guesses at a command that asks before it acts.
@@ -58,7 +59,10 @@ INSTEAD = {
     "tui": "kvctl dashboard",
     "exec": "kvctl shell",
     "apply": "kvctl import FILE for keys, or kvctl cluster plan for members",
-    "scale": "kvctl node add, or kvctl autoscale",
+    "scale": "kvctl cluster resize N, or kvctl autoscale",
+    "resize": "kvctl cluster resize N",
+    "grow": "kvctl cluster resize N",
+    "shrink": "kvctl cluster resize N",
     "member": "kvctl node ls",
     "members": "kvctl node ls",
     "logs": "kvctl node logs NODE",
@@ -106,6 +110,27 @@ INSTEAD = {
     "config get-contexts": "kvctl config view",
     "config current-context": "kvctl config view --origin",
     "config use-context": "kvctl config use NAME",
+    # The words of a textbook.
+    "gossip": "kvctl node ls --matrix, :gossip in kvctl dashboard, or kvctl learn gossip",
+    **dict.fromkeys(
+        ("vnodes", "vnode", "hashing"),
+        "kvctl ring show, :vnodes in kvctl dashboard, or kvctl learn hashing",
+    ),
+    **dict.fromkeys(
+        ("vclock", "vclocks", "clocks", "versions"), "kvctl why KEY, or kvctl learn clocks"
+    ),
+    "handoff": "kvctl hints ls, kvctl demo hints --dashboard, or kvctl learn hints",
+    **dict.fromkeys(
+        ("merge", "resolve", "siblings", "conflict", "conflicts"),
+        "kvctl edit KEY merges the siblings of a key; kvctl demo conflict shows how they arise",
+    ),
+    **dict.fromkeys(
+        ("quorum", "quorums", "consistency", "stale"),
+        "kvctl get KEY -r 2, kvctl put KEY VALUE -w 2, kvctl demo tradeoffs, or kvctl learn quorums",
+    ),
+    "cap": "kvctl demo partition --dashboard, or kvctl learn cap",
+    "partition": "kvctl fault partition A,B C,D,E, or kvctl demo partition --dashboard",
+    "play": "p in kvctl dashboard plays with one key; kvctl demo NAME --dashboard plays a demo",
 }
 """Words whose meaning no single command has exactly, with the commands that come closest."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import signal
 import sys
 
@@ -13,6 +14,7 @@ from kvctl.cli.line.aliases import INSTEAD, SAME, translated
 from kvctl.cli.line.tree import tree_of
 from kvctl.cli.line.words import Usage
 from kvctl.cli.programs.prompt import Colours
+from kvctl.labs import COURSE
 from tests.conftest import Kvctl, eventually
 from tests.harness.kvctl.terminal import Terminal
 
@@ -129,6 +131,18 @@ def test_a_word_without_an_equal_names_the_right_command() -> None:
         translated(["stop"], 0)
     assert "kvctl down" in raised.value.hint
     assert not (SAME.keys() | INSTEAD.keys()) & HOMES.keys()
+
+
+@pytest.mark.parametrize(
+    "word", ["gossip", "vnodes", "vclock", "handoff", "merge", "resolve", "quorum", "cap", "play"]
+)
+def test_a_word_of_the_textbook_names_a_command_that_exists(word: str) -> None:
+    """So do the labs and demos that it names."""
+    with pytest.raises(Usage) as raised:
+        translated([word], 0)
+    named = re.findall(r"kvctl (\w+) ?(\w*)", raised.value.hint)
+    assert named and {command for command, _ in named} <= HOMES.keys()
+    assert {name for command, name in named if command == "learn"} <= set(COURSE)
 
 
 @pytest.mark.parametrize(
