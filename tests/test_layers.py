@@ -90,7 +90,7 @@ def allowed_in(path: str) -> tuple[str, ...]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.core.values")
         case ["kvctl", "migrate", "assessment.py"]:
             return ("kvctl", "kvnode.config", "kvnode.fronts.redis.table")
-        case ["kvctl", "facts", "schemes.py"]:
+        case ["kvctl", "facts", "schemes.py" | "resize.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.core.placement")
         case ["kvctl", "client" | "local" | "credentials.py", *_] | [
             "kvctl",

@@ -8,7 +8,7 @@ members. Never: imports the application, which stands above all pages.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from textual.geometry import Size
@@ -99,8 +99,12 @@ class Board(Protocol):
         """The cluster and the database in words, for the title of a dialog."""
         ...
 
-    def act(self, action: Action, *, show: bool = False) -> Worker[None]:
-        """Run a command, after a confirmation if it needs one; `show` opens its output."""
+    def act(
+        self, action: Action, *, show: bool = False, choices: Mapping[str, Action] | None = None
+    ) -> Worker[None]:
+        """Run a command, after a confirmation if it needs one; `show` opens its output. `choices` are
+        the forms of the command that the confirmation offers, by their labels.
+        """
         ...
 
     async def check(self, action: Action) -> Consequences:

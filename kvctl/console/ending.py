@@ -35,7 +35,7 @@ def run_console(app: Console, unseen_size: tuple[int, int] | None = None) -> int
     the exception that ended the console, if one did. With `unseen_size` it uses no terminal.
     """
     with _ended_by_signals(app), _ended_with_terminal(), _input_ended(app), _threads_watched(app):
-        app.run(headless=unseen_size is not None, size=unseen_size)
+        app.run(headless=unseen_size is not None, size=unseen_size, mouse=app.uses_mouse)
     if app.crash is not None:
         raise app.crash
     return app.return_code or 0

@@ -80,7 +80,7 @@ class KeyInputApp(ViewingApp):
             for key in keymap.REPLAY_KEYS:  # `bind` takes no id, so the keymap does not reach these
                 keys = own.get(key.id, key.keys)
                 shown = None if key.id in own else key.shown_as
-                self.bind(keys, key.action, description=key.label, show=False, key_display=shown)
+                self.bind(keys, key.action, description=key.label, show=key.show, key_display=shown)
 
     def key_ids(self) -> set[str]:
         """Return the ids that `keys.toml` may name: those of all screens."""

@@ -235,6 +235,7 @@ REPLAY_KEYS = (
         action="replay('step', 1)",
         label="Step",
         about="go one sample forward",
+        show=True,
         shown_as=".",
     ),
     Key(
@@ -243,6 +244,7 @@ REPLAY_KEYS = (
         action="replay('step', -1)",
         label="Step back",
         about="go one sample back",
+        show=True,
         shown_as=",",
     ),
     Key(
@@ -251,6 +253,7 @@ REPLAY_KEYS = (
         action="replay('jump', 1)",
         label="Next fault",
         about="go to the start of the next fault",
+        show=True,
         shown_as="]",
     ),
     Key(
@@ -283,6 +286,7 @@ REPLAY_KEYS = (
         action="replay('faster', 1)",
         label="Faster",
         about="play faster, up to 60 times the real speed",
+        show=True,
         shown_as=">",
     ),
     Key(
@@ -291,6 +295,7 @@ REPLAY_KEYS = (
         action="replay('faster', -1)",
         label="Slower",
         about="play slower, down to a quarter of the real speed",
+        show=True,
         shown_as="<",
     ),
 )
@@ -498,7 +503,7 @@ CHANGING = frozenset(
     (
         "act", "cancel", "clear", "commit", "delete", "deliver", "drop", "heal", "heal_all", "merge",
         "new", "order", "put", "repair", "stage", "throttle", "traffic", "edit", "expire",
-        "rename", "undo", "fault", "write", "read",
+        "rename", "undo", "fault", "write", "read", "resize",
     )
 )  # fmt: skip
 """The actions that change the cluster. A read-only console has no keys for them."""

@@ -191,11 +191,12 @@ class LabConsole(Console):
 
 
 def take_lab(
-    lab: Lab, name: str, cluster: LabCluster, after: str, commands: Commands
+    lab: Lab, name: str, cluster: LabCluster, after: str, commands: Commands, *, mouse: bool
 ) -> tuple[int, Score]:
     """Run the console until the learner leaves it. Returns its exit code, and the score."""
     with inside(cluster.sandbox.home):
         app = LabConsole(lab, name, cluster, after, commands)
+        app.uses_mouse = mouse
         try:
             return run_console(app), app.lesson.score
         finally:

@@ -48,6 +48,8 @@ class TerminalApp(App[None]):
         self.crash: Exception | None = None
         """The exception that ended the console, if one did."""
         self._own_loop: asyncio.AbstractEventLoop | None = None
+        self.uses_mouse = True
+        """False leaves the mouse to the terminal, which then selects text."""
 
     def _fit_terminal(self) -> None:
         """Choose colours and animations that this terminal can show."""

@@ -18,6 +18,7 @@ replicasets.py   the replica sets, and what two lost nodes would cost
 racks.py         what the loss of each rack would cost
 guards.py        what must hold before the shape is changed
 stopping.py      whether nodes can be stopped now
+resize.py        who joins or leaves in a resize, and its plan
 autoscale.py     when to grow and when to shrink
 replacement.py   when to replace a dead member
 replicacount.py  the number of replicas that a launcher is given

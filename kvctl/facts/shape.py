@@ -79,6 +79,10 @@ class Cost(Struct, frozen=True):
     """The replica sets before and after it, if it regroups or the cluster keeps groups."""
     orders: tuple[StandingOrder, ...] = ()
     """Those that will be in force while it is carried out."""
+    keys: int = 0
+    """About how many keys the cluster has."""
+    keys_moved: int = 0
+    """About how many of them get a new owner, if all partitions have equally many."""
 
     @property
     def replicas_moved(self) -> int:
@@ -150,6 +154,7 @@ def cost(plan: Plan, cluster: ClusterReport) -> Cost:
     stays = {
         node: count for node, count in replicas(after).items() if count or node not in after.leaving
     }
+    keys, gaining = key_count(cluster), {t.partition for t in moving if t.taker is not None}
     return Cost(
         transfers=moving,
         bytes=round(sum(work.bytes for work in incoming.values())) if sizes else None,
@@ -171,7 +176,16 @@ def cost(plan: Plan, cluster: ClusterReport) -> Cost:
         if plan.regroup or after.keeps_groups
         else None,
         orders=tuple(standing_orders(cluster, joining)),
+        keys=keys,
+        keys_moved=round(keys * len(gaining) / plan.ring.q),
     )
+
+
+def key_count(cluster: ClusterReport) -> int:
+    """About how many keys the cluster has, by the members that answer."""
+    owned, reports = replicas(cluster.ring), reports_of(cluster)
+    seen = sum(owned.get(report.id, 0) for report in reports)
+    return round(sum(report.keys for report in reports) * cluster.ring.q / seen) if seen else 0
 
 
 def leave_space_problems(cluster: ClusterReport, node: NodeId, headrooms: int) -> list[str]:

@@ -91,6 +91,28 @@ def next_node(cluster: Cluster, ring: Ring, name: str = "", but: Collection[str]
     )
 
 
+def next_nodes(cluster: Cluster, ring: Ring, count: int) -> list[NodeSpec]:
+    """Choose the names and ports of several nodes to add. Raises `LaunchFailed`."""
+    nodes: list[NodeSpec] = []
+    for _ in range(count):
+        name = f"n{int(nodes[-1].name[1:]) + 1}" if nodes else ""
+        nodes.append(next_node(cluster, ring, name, [node.address for node in nodes]))
+    return nodes
+
+
+def ensure(cluster: Cluster, node: NodeSpec) -> None:
+    """Add a node. If the cluster has it already, start it, and wait until the members know it.
+
+    Raises `LaunchFailed`.
+    """
+    if all(node.name != known.name for known in cluster.spec.nodes):
+        add(cluster, node)
+        return
+    with cluster.changing():
+        process = cluster.start(node.name)
+    _wait_known(cluster, node, process)
+
+
 def _free_address(cluster: Cluster, ring: Ring, but: Collection[str]) -> str:
     addresses = {*cluster.addresses, *(member.address for member in ring.members)}
     last = max(int(address.rpartition(":")[2]) for address in addresses)

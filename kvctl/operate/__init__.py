@@ -13,6 +13,7 @@ lostwrites.py   makes a replica miss writes, for Merkle trees to find
 damage.py       scrubs, and bit rot
 scaler.py       carries out the decisions of the autoscaler; `launchers.py` starts and stops nodes for it
 caches.py       declares and removes cache databases
+resize.py       grows or shrinks a local cluster; `staging.py` marks what it and the autoscaler stage
 annotations.py  sets annotations, and takes the autoscalers' lock
 load.py         steady writes that are read back and counted, `kvctl load`
 browse.py       a search for keys or items, page by page

@@ -49,8 +49,8 @@ def _require_members(cluster: ClusterReport, result: Obeyed, *, on_all: bool = F
 class ScalingLock:
     """Lets one autoscaler act at a time. It expires if its holder crashes. Nodes before 0.5.0 have none."""
 
-    def __init__(self) -> None:
-        self._holder = secrets.randbits(62)
+    def __init__(self, holder: int = 0) -> None:
+        self._holder = holder or secrets.randbits(62)
 
     def acquire(self, client: Client, cluster: ClusterReport) -> None:
         """Take or renew the lock. Raises `Conflict` if another autoscaler has it. Release it in any case."""

@@ -10,7 +10,7 @@ begins, so nothing is repeated at once. Never: decides. `facts/autoscale.py` doe
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from kvctl.client.blocking import Client
 from kvctl.client.errors import Conflict, Invalid, KvError, LaunchFailed
 from kvctl.client.space import space_problems
-from kvctl.facts.annotations import annotations_of, supports_annotations
+from kvctl.facts.annotations import annotations_of
 from kvctl.facts.autoscale import (
     Decision,
     Do,
@@ -33,10 +33,11 @@ from kvctl.facts.health import reports_of
 from kvctl.facts.racks import busiest
 from kvctl.facts.replacement import decide_replacement
 from kvctl.facts.replicacount import positions
-from kvctl.operate.annotations import ScalingLock, annotate
+from kvctl.operate.annotations import ScalingLock
 from kvctl.operate.launchers import Launcher
 from kvctl.operate.look import look
-from kvnode.protocol.requests import Change, ChangeKind, ClusterReport, Plan
+from kvctl.operate.staging import intent, keep_staged, mark, note, of_others
+from kvnode.protocol.requests import ChangeKind, ClusterReport, Plan
 from kvnode.protocol.types import NodeId
 
 COMMIT_S = 15.0
@@ -100,8 +101,8 @@ class Scaler:
     def _look(self, client: Client) -> Turn:
         cluster = look(client)
         plan = client.admin.plan()
-        of_others = _of_others(cluster, plan.changes)
-        seen = self._meter.read(cluster, of_others, self._clock(), regroup=plan.changes_placement)
+        foreign = of_others(cluster, plan.changes)
+        seen = self._meter.read(cluster, foreign, self._clock(), regroup=plan.changes_placement)
         if seen.moving or 0 < self._epoch < cluster.ring.epoch:
             # The cool-down begins when the last move is done, whoever began it.
             self._changed_s = seen.now_s
@@ -141,8 +142,8 @@ class Scaler:
         return [
             node
             for node in sorted(gone)
-            if node in self._alive or _intent(ChangeKind.LEAVE, node) in noted
-            if _intent(ChangeKind.REPLACE, node) not in noted
+            if node in self._alive or intent(ChangeKind.LEAVE, node) in noted
+            if intent(ChangeKind.REPLACE, node) not in noted
         ]
 
     def _confirm(self, client: Client, judged: ClusterReport) -> ClusterReport:
@@ -163,7 +164,7 @@ class Scaler:
     ) -> Turn:
         cluster = self._confirm(client, cluster)
         staged = client.admin.plan().changes
-        _keep_staged(client, staged, _of_others(cluster, staged))
+        keep_staged(client, staged, of_others(cluster, staged))
         if decision.do in CHANGES:
             return _turn(decision, seen, plan=self._change(client, cluster, seen, decision))
         if decision.do == Do.CANCEL:
@@ -181,7 +182,7 @@ class Scaler:
         except Invalid as error:  # another attempt would end alike
             turn = replace(turn, problem=error.message)
         self._alive -= set(left)
-        _note(client, cluster, {_intent(ChangeKind.LEAVE, node): 0 for node in left})
+        note(client, cluster, {intent(ChangeKind.LEAVE, node): 0 for node in left})
         return turn
 
     def _change(
@@ -197,18 +198,17 @@ class Scaler:
             if (again.do, again.node) != (Do.REPLACE, decision.node):
                 raise Conflict(f"{decision.node} is no longer to be replaced; {new} keeps waiting")
         node = decision.node or new
-        intents = {_intent(other, node): 0 for other in CHANGES.values()}
-        _note(client, cluster, intents | {_intent(kind, node): cluster.ring.epoch})
+        mark(client, cluster, kind, [node])
         try:
             client.admin.stage(kind, node, new if kind == ChangeKind.REPLACE else "")
             plan = client.admin.plan()
             _check_plan(plan, cluster, kind, node)
             if kind == ChangeKind.JOIN:
-                _note(client, cluster, growth_goals(seen, decision.loads, plan.ring))
+                note(client, cluster, growth_goals(seen, decision.loads, plan.ring))
             client.admin.commit(plan, COMMIT_S, ignore_space=True)  # checked above
         except KvError:
             staged = client.admin.plan().changes
-            _keep_staged(client, staged, [c for c in staged if (c.kind, c.node) != (kind, node)])
+            keep_staged(client, staged, [c for c in staged if (c.kind, c.node) != (kind, node)])
             raise
         self._changed_s = self._clock()
         return plan.id
@@ -237,41 +237,10 @@ class Scaler:
         return node
 
 
-def _intent(kind: ChangeKind, node: str) -> str:
-    """The annotation with the epoch in which an autoscaler has staged this change."""
-    return f"autoscale:{kind.name.lower()}:{node}"
-
-
-def _note(client: Client, cluster: ClusterReport, values: dict[str, int]) -> None:
-    noted = annotations_of(cluster)
-    changed = {name: value for name, value in values.items() if noted.get(name, 0) != value}
-    if changed and supports_annotations(cluster):
-        annotate(client, cluster, changed)
-
-
 def _drop_reached_goals(client: Client, cluster: ClusterReport, seen: Observation) -> None:
     if not (seen.odd or seen.moving):
         reached = [load for load in seen.goals if seen.helped(load)]
-        _note(client, cluster, {goal_name(load, len(seen.members)): 0 for load in reached})
-
-
-def _of_others(cluster: ClusterReport, staged: Sequence[Change]) -> list[Change]:
-    """The staged changes that no autoscaler has made."""
-    noted = annotations_of(cluster)
-    return [c for c in staged if noted.get(_intent(c.kind, c.node)) != cluster.ring.epoch]
-
-
-def _keep_staged(client: Client, staged: Sequence[Change], kept: Sequence[Change]) -> None:
-    """Withdraw the other staged changes. Nodes can only clear all."""
-    if len(kept) < len(staged):
-        plan = client.admin.plan()
-        client.admin.clear_staged()
-        if plan.keep_groups is not None:
-            client.admin.stage_regroup(keep=plan.keep_groups)
-        if plan.regroup:
-            client.admin.stage_regroup()
-        for change in kept:
-            client.admin.stage(change.kind, change.node, change.member.id if change.member else "")
+        note(client, cluster, {goal_name(load, len(seen.members)): 0 for load in reached})
 
 
 def _check_plan(plan: Plan, cluster: ClusterReport, kind: ChangeKind, node: str) -> None:

@@ -140,6 +140,8 @@ def plan_view(plan: Plan, found: Cost, way: Progress) -> View:
         "fewest_moves": plan.fewest_moves,
         "advice": list(groups_advice(plan)),
         "orders": [order.json() for order in found.orders],
+        "keys": found.keys,
+        "keys_moved": found.keys_moved,
     }
     nodes = sorted(found.before.keys() | found.after.keys())
     takes, gives = (
@@ -167,6 +169,14 @@ def plan_view(plan: Plan, found: Cost, way: Progress) -> View:
     return View("cluster.plan", data, table)
 
 
+def moved_keys_lines(found: Cost) -> tuple[str, ...]:
+    """How many keys a plan moves, and which share of all that is. Nothing if it moves none."""
+    if not (found.keys and found.replicas_moved):
+        return ()
+    share = found.keys_moved / found.keys
+    return (f"about {found.keys_moved:,} of {found.keys:,} keys ({share:.0%}) get a new owner",)
+
+
 def plan_head(plan: Plan, found: Cost) -> tuple[str, ...]:
     """A plan in a few lines: its changes, what moves, what that takes, and what it leaves."""
     what = staged_text(plan) or "nothing staged"
@@ -187,6 +197,7 @@ def plan_head(plan: Plan, found: Cost) -> tuple[str, ...]:
     return (
         f"Plan {plan.id} for epoch {plan.epoch}: {what}",
         share_text(plan.ring, found.transfers),
+        *moved_keys_lines(found),
         cost,
         f"quorums after it: {after}{now}",
         *([f"racks after it: {racks_text(found.racks)}"] if found.racks else ()),

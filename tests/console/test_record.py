@@ -17,7 +17,7 @@ from kvctl.console.model.replay import Replay
 from kvctl.console.model.sample import Sample
 from kvctl.console.model.view import ClusterView, advance
 from kvctl.render.faults import ACTIVE, Listed
-from tests.harness.kvctl.pilot import awaited, settled
+from tests.harness.kvctl.pilot import awaited, screen_text, settled
 from tests.harness.kvctl.reports import N1, N2, N3, WALL, report, ring3
 
 RING = ring3()
@@ -228,3 +228,12 @@ async def test_the_keys_of_a_replay_can_be_remapped(written, tmp_path, monkeypat
         await pilot.press("comma", "full_stop", "comma", "f8")
         await settled(pilot)
     assert steps == [-1, -1, 1]
+
+
+@awaited
+async def test_the_bottom_line_of_a_replay_begins_with_its_keys(written):
+    app = Console(ReplayFeed(Replay(Recording(written), playing=False)))
+    async with app.run_test(size=(80, 24)) as pilot:
+        await settled(pilot)
+        line = screen_text(app).splitlines()[-1]
+    assert line.startswith(" space Freeze  . Step  , Step back  ] Next fault")

@@ -1,20 +1,23 @@
-"""The progress of backups, imports and exports."""
+"""The progress of backups, imports, exports and other long commands."""
 
 from __future__ import annotations
 
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from kvctl.client.errors import KvError
 from kvctl.operate.partprogress import observing_parts
+from kvctl.output import escape
 
 if TYPE_CHECKING:
     from kvctl.client.blocking import Client
 
 LARGE_KEY_BYTES = 500_000
 """From this size on, a second row shows the progress within a key."""
+STATUS_EVERY_S = 5.0
 
 
 def expected_keys(client: Client) -> int | None:
@@ -72,3 +75,36 @@ def progress_bar(
 
         with observing_parts(show_part):
             yield advance
+
+
+@contextmanager
+def status_bar() -> Iterator[Callable[[str, int, int], None]]:
+    """A bar with a sentence, on stderr. Yields the function that takes the sentence, the steps done
+    and all steps. Without a terminal it prints the sentence every few seconds.
+    """
+    if not sys.stderr.isatty():
+        due_at = time.monotonic() + STATUS_EVERY_S
+
+        def write(text: str, done: int, total: int) -> None:
+            nonlocal due_at
+            if time.monotonic() >= due_at:
+                due_at = time.monotonic() + STATUS_EVERY_S
+                print(escape(text), file=sys.stderr, flush=True)
+
+        yield write
+        return
+    from rich import progress
+    from rich.console import Console
+    from rich.table import Column
+
+    columns = (
+        progress.BarColumn(bar_width=16),
+        progress.TimeElapsedColumn(),
+        progress.TextColumn("{task.description}", markup=False, table_column=Column(ratio=1)),
+    )
+    console = Console(stderr=True)
+    with progress.Progress(*columns, console=console, transient=True, expand=True) as bar:
+        task = bar.add_task("", total=None)
+        yield lambda text, done, total: bar.update(
+            task, description=escape(text), completed=done, total=total or None
+        )

@@ -195,6 +195,10 @@ EXAMPLES = {
         kvctl cluster plan
         kvctl cluster plan -o json
     """,
+    "cluster resize": """
+        kvctl cluster resize 6                      # adds a node to the five of kvctl up
+        kvctl cluster resize 3 --dry-run
+    """,
     "cluster commit": """
         kvctl cluster commit
         kvctl cluster commit --dry-run
@@ -396,6 +400,7 @@ EXAMPLES = {
     "dashboard": """
         kvctl dashboard
         kvctl dashboard --record seen.kvrec
+        kvctl dashboard --no-mouse                  # dragging selects text
     """,
     "serve": """
         kvctl serve

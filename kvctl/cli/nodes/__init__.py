@@ -18,6 +18,7 @@ What they show is found in `kvctl/facts` and drawn in `kvctl/render`. What they 
     events.py        `kvctl events`
     fault.py         `kvctl fault`, with the faults of processes; `nodefault.py` has those inside
                      a node, and `faultheal.py` ends both
+    resize.py        `kvctl cluster resize`
     autoscale.py     `kvctl autoscale`
     localcluster.py  which local cluster a command is about, and what it would lose with a node
 """

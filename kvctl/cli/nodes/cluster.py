@@ -17,6 +17,7 @@ import typer
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import byte_rate, percentage
+from kvctl.cli.nodes import resize
 from kvctl.cli.nodes.limits import DEFAULT, order_limit
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.effects import Changes, Destroys, Reads
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from kvnode.protocol.ring import Ring
 
 app = group("Add, remove and replace members without downtime.")
+resize.register(app)
 DECIDE_S = 10.0
 """How long a commit may take at least: a majority has to agree and write that to disk."""
 

@@ -24,6 +24,12 @@ if TYPE_CHECKING:
     from kvctl.target import Target
 
 
+NoMouse = Annotated[
+    bool,
+    typer.Option("--no-mouse", help="Leave the mouse to the terminal, so that it selects text."),
+]
+
+
 def register(app: typer.Typer) -> None:
     """Add this command."""
     command(app, Changes(host=True, terminal=True))(dashboard)
@@ -40,6 +46,7 @@ def dashboard(
         Path | None,
         typer.Option("--replay", metavar="FILE", help="Play a recording."),
     ] = None,
+    no_mouse: NoMouse = False,
 ) -> None:
     """Open the full-screen console."""
     if record is not None and replay is not None:
@@ -48,7 +55,9 @@ def dashboard(
     if replay is None and not readonly:
         offer_cluster(ctl)
     if replay is None:
-        raise typer.Exit(open_console(ctl.target, readonly=readonly, record=record))
+        raise typer.Exit(
+            open_console(ctl.target, readonly=readonly, record=record, mouse=not no_mouse)
+        )
     _begin_opening()
     from kvctl.cli.line.parser import parse_line
     from kvctl.console.actions import Runner
@@ -56,6 +65,7 @@ def dashboard(
     from kvctl.console.ending import run_console
 
     app = Console(_replayed(replay), runner=Runner(parse_line))
+    app.uses_mouse = not no_mouse
     tell_opening(over=True)
     raise typer.Exit(run_console(app))
 
@@ -66,7 +76,12 @@ def _begin_opening() -> None:
 
 
 def open_console(
-    target: Target | None, *, readonly: bool = False, record: Path | None = None, screen: str = ""
+    target: Target | None,
+    *,
+    readonly: bool = False,
+    record: Path | None = None,
+    screen: str = "",
+    mouse: bool = True,
 ) -> int:
     """Run the console on a cluster until the user leaves it. Returns the exit code."""
     _begin_opening()
@@ -77,6 +92,7 @@ def open_console(
     while target is not None and not code:
         app = live_console(target, readonly=readonly, record=record)
         app.first_screen = screen
+        app.uses_mouse = mouse
         app.may_switch = record is None and not is_served()
         tell_opening(over=True)
         code = run_console(app)

@@ -19,6 +19,7 @@ import typer
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.parser import parse_line
 from kvctl.cli.line.words import Usage
+from kvctl.cli.programs.dashboard import NoMouse
 from kvctl.client.errors import KvError
 from kvctl.effects import Reads
 from kvctl.output import suggest
@@ -54,6 +55,7 @@ def learn(
             "--auto", help="Run without questions. Exits with 1 on an unexpected outcome."
         ),
     ] = False,
+    no_mouse: NoMouse = False,
 ) -> None:
     """List or run the interactive labs.
 
@@ -74,7 +76,7 @@ def learn(
     if plain or auto or not (terminal or "TEXTUAL_DRIVER" in os.environ):
         score = in_text(loaded, after, auto=auto)
     else:
-        score = in_console(ctl, loaded, Path(lab).stem, after)
+        score = in_console(ctl, loaded, Path(lab).stem, after, mouse=not no_mouse)
     if auto and (score.problems or not score.finished):
         raise KvError("the lab did not go as its file says: see above")
     return None
@@ -130,7 +132,7 @@ def in_text(lab: Lab, after: str, *, auto: bool) -> Score:
     return score
 
 
-def in_console(ctl: Ctl, lab: Lab, name: str, after: str) -> Score:
+def in_console(ctl: Ctl, lab: Lab, name: str, after: str, *, mouse: bool) -> Score:
     """Run a lab in the console. Raises `typer.Exit` if a signal ends it."""
     from kvctl.cli.line.offers import offers
     from kvctl.labs.cluster import started
@@ -140,7 +142,7 @@ def in_console(ctl: Ctl, lab: Lab, name: str, after: str) -> Score:
         from kvctl.console.labconsole import take_lab
 
         commands = partial(offers, Target(tuple(cluster.addresses)))
-        code, score = take_lab(lab, name, cluster, after, commands)
+        code, score = take_lab(lab, name, cluster, after, commands, mouse=mouse)
     if code:
         raise typer.Exit(code)
     ctl.note(f"{score.text} The lab's cluster is gone. {after * score.finished}".strip())

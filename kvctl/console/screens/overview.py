@@ -13,6 +13,7 @@ from typing import ClassVar
 from textual.binding import BindingType
 from textual.containers import Horizontal, Vertical
 from textual.content import Content
+from textual.events import Click
 from textual.widget import Widget
 
 from kvctl.console.actions import Action
@@ -71,6 +72,10 @@ TROUBLE_FIELDS = TableFields[Trouble](
     TableField("ENDS", lambda trouble: trouble.heals, most=28),
 )
 LEVEL_TONES = {CRITICAL: "bad", DEGRADED: "warn"}
+RESIZE_STEPS = (1, -1, 2, -2)
+"""The changes of the number of members that the key offers, in this order."""
+PANEL_SCREENS = {"handoff": "hints", "merkle": "repair"}
+"""The screen that a double click on a panel opens."""
 KEYS = (
     Key(
         id="help_it",
@@ -87,6 +92,15 @@ KEYS = (
         label="Incidents",
         about="list the incidents that have ended, or fold them into one line",
     ),
+    Key(
+        id="resize",
+        keys="plus",
+        action="resize",
+        label="Resize",
+        about="add or remove local nodes, after a confirmation that shows the plan",
+        show=True,
+        shown_as="+",
+    ),
 )
 
 
@@ -102,7 +116,7 @@ class Overview(Page):
     INVITES_TRAFFIC = True
     FOCUS = "#troubles"
     MARKS_NODE = True
-    FIRST_KEYS = (*(key.id for key in FAULT_KEYS), "heal_all", "traffic")
+    FIRST_KEYS = (*(key.id for key in FAULT_KEYS), "heal_all", "traffic", "resize")
     BINDINGS: ClassVar[list[BindingType]] = bindings((*KEYS, *MARK_KEYS, COMPARE))
 
     def body(self) -> Iterable[Widget]:
@@ -204,6 +218,22 @@ class Overview(Page):
         """Mark the node that was clicked in the ring."""
         self.query_one("#nodes", KeyTable).move_to(event.node)
 
+    def on_click(self, event: Click) -> None:
+        """Open the screen of a panel on a double click."""
+        panel = event.widget.id if event.widget is not None else None
+        if event.chain == 2 and panel in PANEL_SCREENS:
+            self.board.command(PANEL_SCREENS[panel])
+
+    def action_resize(self) -> None:
+        """Offer a few sizes near the present one."""
+        ring = self.board.view.ring
+        if ring is None:
+            return
+        now = len(ring.members) - len(ring.leaving)
+        sizes = [now + step for step in RESIZE_STEPS if step > 0 or now + step >= ring.n]
+        choices = {f"{size} nodes": Action(("cluster", "resize", str(size))) for size in sizes}
+        self.board.act(next(iter(choices.values())), choices=choices)
+
     def action_mark(self, by: int) -> None:
         """Mark the next node that is not down, or the previous one, whichever panel has the focus.
 
@@ -271,7 +301,11 @@ class Overview(Page):
         return needed
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """Return False for the key of past incidents while there are none."""
+        """Return False for the key of past incidents while there are none, and for that of a resize
+        on a cluster that is not local.
+        """
+        if action == "resize" and self.board.cluster is None:
+            return False
         if action == "earlier":
             diagnosis = self.board.view.diagnosis
             return diagnosis is not None and any(n.ended_ms is not None for n in diagnosis.notes)

@@ -45,7 +45,7 @@ from kvctl.facts.shape import (
 )
 from kvctl.output import natural_key, show, suggest
 from kvctl.render.fields import Row, TableField, TableFields, toned
-from kvctl.render.shape import plan_head, regroup_lines, staged_text
+from kvctl.render.shape import moved_keys_lines, plan_head, regroup_lines, staged_text
 from kvnode.protocol.requests import ClusterReport, Plan
 from kvnode.protocol.ring import Member, Ring
 
@@ -282,7 +282,9 @@ def plan_lines(plan: Plan, planned: Cost, width: int) -> list[Line]:
     if plan.problem:
         problem = f"this plan cannot be committed: {plan.problem}"
         return [((f"staged: {staged}", "head"),), ((problem, "bad"),)]
-    _, share, amount, quorums, *_ = plan_head(plan, planned)
+    keys = moved_keys_lines(planned)
+    _, share, amount, quorums, *_ = (line for line in plan_head(plan, planned) if line not in keys)
+    share = next((f"{share}: {text}" for text in keys if len(share + text) + 2 <= width), share)
     first: Line = ((f"staged: {staged}  ", "head"), (share, "bright"))
     return [
         *([first] if len(f"staged: {staged}  {share}") <= width else [first[:1], first[1:]]),

@@ -17,6 +17,8 @@ from kvctl.console.widgets.tones import Toned
 
 LAST = ("help", "quit")
 """The actions at the right end of the line."""
+REPLAY, HOLD = "replay(", "hold"
+"""The actions with which the line of a replay begins."""
 
 
 class KeyBar(Toned):
@@ -47,8 +49,11 @@ class KeyBar(Toned):
         """Draw the keys."""
         width = self.size.width
         shown: dict[str, ActiveBinding] = {}
-        for active in self.screen.active_bindings.values():
-            if active.binding.show and active.enabled:
+        bound = self.screen.active_bindings.values()
+        is_replay = any(active.binding.action.startswith(REPLAY) for active in bound)
+        for active in bound:
+            is_shown = active.binding.show or (is_replay and active.binding.action == HOLD)
+            if is_shown and active.enabled:
                 shown.setdefault(active.binding.action, active)
         ends = [shown.pop(action) for action in LAST if action in shown]
         right = [(self._called(a), a.binding.description, a.binding.key) for a in ends]
@@ -70,6 +75,8 @@ class KeyBar(Toned):
         return self.painted(Strip(parts).adjust_cell_length(width))
 
     def _rank(self, active: ActiveBinding) -> int:
+        if active.binding.action.startswith((REPLAY, HOLD)):
+            return -1
         return self._ranks.get(active.binding.id, len(self._ranks))
 
     def _put(self, parts: list[Segment], at: int, name: str, text: str, key: str) -> int:

@@ -68,6 +68,7 @@ RUNS = {
     "cluster regroup": "--dry-run",
     "cluster leave": "n3 --dry-run",
     "cluster clear": "",
+    "cluster resize": "4 --dry-run",
     "cluster plan": "",
     "cluster throttle": "none",
     "cluster budget": "20",

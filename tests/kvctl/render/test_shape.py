@@ -54,7 +54,8 @@ def test_a_plan_tells_moves_bytes_time_balance_and_margin() -> None:
         and data["progress"] is None
     )
     assert view.table.above[1] == "1 in 6 copies moves, all to n6"
-    assert "32 replicas move, about" in view.table.above[2]
+    assert view.table.above[2] == "about 2 of 5 keys (40%) get a new owner"
+    assert "32 replicas move, about" in view.table.above[3]
 
 
 def test_what_a_plan_needs_and_does_not_find_is_a_warning() -> None:

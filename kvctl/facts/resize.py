@@ -1,0 +1,95 @@
+"""What `cluster resize` would do: who leaves, what forbids it, and the plan. Pure.
+
+Promises: the plan is known before any node is started or any change is staged, because it comes from
+the function with which the nodes plan. Never: goes below the number of replicas.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from kvctl.client.errors import Conflict, Invalid, KvError, Refused, Unavailable
+from kvctl.facts.conditions import ring_ready
+from kvctl.facts.health import UP, silent, states
+from kvctl.facts.quorums import quorums_if_up
+from kvctl.facts.racks import busiest, staying
+from kvctl.facts.shape import Cost, cost, settled
+from kvctl.output import natural_key, suggest
+from kvnode.config import MEMBERS_MAX
+from kvnode.core.placement.plan import plan_of
+from kvnode.protocol.requests import Change, ChangeKind, ClusterReport, Plan
+from kvnode.protocol.ring import Member, Ring
+
+
+class Resize(Struct, frozen=True):
+    """The nodes that join or leave, and what that costs."""
+
+    kind: ChangeKind
+    nodes: tuple[Member, ...]
+    plan: Plan
+    cost: Cost
+
+    @property
+    def names(self) -> list[str]:
+        """Those of the nodes that join or leave."""
+        return [node.id for node in self.nodes]
+
+
+def size_problem(cluster: ClusterReport, wanted: int) -> KvError | None:
+    """Why the cluster cannot be brought to this size now. None if it can."""
+    ring = cluster.ring
+    if wanted > MEMBERS_MAX:
+        return Invalid(f"a cluster has at most {MEMBERS_MAX} members, not {wanted}")
+    if wanted < ring.n and wanted != len(staying(ring)):
+        return Refused(
+            f"each key has {ring.n} replicas, so the cluster needs at least {ring.n} members",
+            suggest("kvctl cluster resize {}", ring.n),
+        )
+    for member, state in zip(ring.members, states(cluster), strict=True):
+        has_finished = member.id in ring.leaving and not ring.moves  # it ends by itself
+        if (state != UP or member.id in silent(cluster)) and not has_finished:
+            what = "does not answer" if state == UP else f"is {state}"
+            return Unavailable(
+                f"{member.id} {what}, and a resize needs all members",
+                suggest("kvctl node start {}, or kvctl fault heal --all", member.id),
+            )
+    if wanted != len(staying(ring)) and (unready := ring_ready(cluster)):
+        return Conflict(
+            f"an earlier change has not ended. {unready}",
+            suggest("kvctl cluster resize {} waits for it", len(staying(ring))),
+        )
+    return None
+
+
+def new_racks(ring: Ring, waiting: Sequence[Member], count: int) -> list[str]:
+    """The rack of each further node, once those that wait have joined."""
+    members = [*ring.members, *waiting]
+    racks = []
+    for _ in range(count):
+        racks.append(busiest(members, ring.n)[0])
+        members.append(Member(members[0].id, "", "", racks[-1]))
+    return racks
+
+
+def highest(ring: Ring, count: int) -> list[Member]:
+    """The members with the highest numbers."""
+    return sorted(ring.members, key=lambda member: natural_key(member.id))[-count:]
+
+
+def resize_of(cluster: ClusterReport, kind: ChangeKind, nodes: Sequence[Member]) -> Resize:
+    """Plan the joins, or the leaves, of these nodes."""
+    joins = kind == ChangeKind.JOIN
+    changes = [
+        Change(kind, node.id, node if joins else None, cluster.ring.generation(node.id))
+        for node in nodes
+    ]
+    plan = plan_of(cluster.ring, changes)
+    if not joins:
+        return Resize(kind, tuple(nodes), plan, cost(plan, cluster))
+    # The nodes that will join do not run yet. That is worth no warning, and costs no quorum.
+    costs, after = cost(replace(plan, changes=()), cluster), settled(plan.ring)
+    quorums = quorums_if_up(after, set(range(len(after.members))))
+    return Resize(kind, tuple(nodes), plan, replace(costs, quorums_after=quorums))
