@@ -15,6 +15,7 @@ from typing import Any
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.fronts.ports.ports import Ports
 from kvnode.sim.judge.redis import NO_REPLY, Words
 from kvnode.sim.workloads.base import RunContext, Workload
 from kvnode.sim.workloads.shared.plan import SIZES_DATABASE
@@ -39,13 +40,18 @@ class EndingConnection(Struct, kw_only=True):
     ending: str
     wire: GuestWire
     machine: SimNode
-    boot: int
+    ports: Ports
+    """Those of the process that has accepted it. The number of a boot repeats after a wipe."""
     began_ms: float
     number: int = 0
     """Its id at the node; 0 until the client knows it."""
     may_send: bool = True
     unanswered: set[bytes] = set()
     """The members whose reply the node owes if it has added them."""
+
+    @property
+    def has_lost_its_node(self) -> bool:
+        return not self.machine.up or self.machine.door.ports is not self.ports
 
 
 class EndingClients(Workload):
@@ -69,7 +75,7 @@ class EndingClients(Workload):
             ending=self.rng.choice(ENDINGS),
             wire=self.run.connect(node, SIZES_DATABASE),
             machine=machine,
-            boot=machine.boot,
+            ports=machine.door.ports,
             began_ms=self.world.now_ms,
         )
         self._connections.append(connection)
@@ -104,7 +110,7 @@ class EndingClients(Workload):
             connection.wire.send([(b"SADD", connection.key, member)], on_reply)
 
     def _end(self, connection: EndingConnection) -> None:
-        wire, machine = connection.wire, connection.machine
+        wire = connection.wire
         if not wire.open:
             return
         self.run.outcomes["connections_ended"] += 1
@@ -115,9 +121,9 @@ class EndingClients(Workload):
                 wire.expect([(b"PING",)], lambda _: None)
                 wire.write(b"*1\r\nPING\r\n")
             case "kill":  # as CLIENT KILL does, which only a real process answers
-                if machine.up and machine.boot == connection.boot:
-                    machine.door.ports.dismiss(connection.number)
-                    machine.wake()
+                if not connection.has_lost_its_node:
+                    connection.ports.dismiss(connection.number)
+                    connection.machine.wake()
             case _:
                 if connection.ending == "half-close behind a pop":
                     pop: Words = b"BLPOP", QUEUE, b"0"
@@ -126,9 +132,8 @@ class EndingClients(Workload):
                 wire.hang_up()
 
     def _is_excused(self, connection: EndingConnection) -> bool:
-        machine = connection.machine
-        has_died = not machine.up or machine.boot != connection.boot
-        return has_died or self.world.now_ms - connection.began_ms >= config.CLOSING_MS_MAX
+        lasted_ms = self.world.now_ms - connection.began_ms
+        return connection.has_lost_its_node or lasted_ms >= config.CLOSING_MS_MAX
 
     def check(self) -> None:
         for connection in self._connections:
