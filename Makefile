@@ -131,12 +131,12 @@ test-workloads: setup .venv/workloads/done
 test-failover: setup .venv/failover/done
 	TEST_ALL=1 $(PYTEST) --timeout 900 -rfsP tests/failover tests/live/test_sentinel.py tests/fronts/test_sentinel.py $(ARGS)
 
-.venv/failover/done: tests/failover/requirements.txt tests/failover/package.json
+.venv/failover/done: tests/failover/requirements.txt tests/failover/package.json tests/failover/debian.txt
 	rm -rf $(@D) && mkdir -p $(@D) && cp tests/failover/package.json $(@D)
 	$(INTO) $(@D)/python -r $<
 	cd $(@D) && npm install --legacy-peer-deps --loglevel error --no-audit --no-fund --no-package-lock --ignore-scripts
-	cd $(@D) && apt-get download -qq ruby-sidekiq ruby-redis ruby-connection-pool ruby-rack
-	cd $(@D) && for package in *.deb; do dpkg -x $$package ruby; done
+	cd $(@D) && apt-get download -qq $$(cat $(CURDIR)/tests/failover/debian.txt)
+	cd $(@D) && for package in *.deb; do dpkg -x $$package $${package%%-*}; done
 	@touch $@
 
 bench-celery: setup .venv/workloads/done

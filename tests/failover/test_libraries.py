@@ -1,4 +1,6 @@
-"""Each library goes on while the named node is stopped, killed, paused or cut off."""
+"""Each library starts while its first Sentinel names nobody, and goes on while the named node is stopped,
+killed, paused or cut off.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,8 @@ FAULTS = ("stop", "kill", "pause", "partition")
 WITHIN_S = 60
 PREFETCHED = 6
 """A job that is being popped is at most so far ahead of the last one that has run."""
-SUFFIXES = {"python": "py", "js": "js", "ruby": "rb"}
+SUFFIXES = {"python": "py", "js": "js", "ruby": "rb", "php": "php"}
+PREAMBLES = {"php": "<?php\n"}
 
 
 class Library(NamedTuple):
@@ -44,6 +47,7 @@ CASES = {
     "django-redis": Library("django-redis", "python with_django.py", prefix=":1:"),
     "ioredis": Library("ioredis", "node with_node.js ioredis"),
     "node-redis": Library("node-redis", "node with_node.js redis"),
+    "predis": Library("Predis", "php with_predis.php"),
     "bullmq": Library("ioredis", "node with_node.js add", "node with_node.js work"),
     "celery": Library("Celery", "python with_celery.py", CELERY_WORKER, pops=1),
     "sidekiq": Library(
@@ -60,6 +64,7 @@ def started(line, folder):
         "NODE_PATH": str(LIBRARIES / "node_modules"),
         "GEM_PATH": f"{gems}/share/rubygems-integration/all:",
         "RUBYLIB": f"{gems}/lib/ruby/vendor_ruby",
+        "PREDIS": str(LIBRARIES / "php/usr/share/php/Predis"),
         "RUBYPATH": f"{gems}/bin",
     }
     words = [sys.executable if word == "python" else word for word in line.split()]
@@ -74,6 +79,11 @@ def started(line, folder):
         finally:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
+
+
+def names_nobody(address):
+    with redis.Redis(*address, protocol=2) as sentinel:
+        return not sentinel.info("sentinel")["sentinel_masters"]
 
 
 @pytest.mark.parametrize(("name", "nodes"), [*((name, 3) for name in CASES), ("redis-py", 5)])
@@ -100,10 +110,14 @@ def test_an_application_goes_on_during_each_fault_of_the_named_node(name, nodes,
         ExitStack() as programs,
     ):
         language, text = block_of(library.heading, running.sentinels)
-        (folder / f"manual.{SUFFIXES[language]}").write_text(text)
+        (folder / f"manual.{SUFFIXES[language]}").write_text(PREAMBLES.get(language, "") + text)
+        running.partition("n1")
+        assert eventually(lambda: names_nobody(running.sentinels[0]), WITHIN_S)
         client = programs.enter_context(started(library.client, folder))
         if library.worker:
             programs.enter_context(started(library.worker, folder))
+        print(f"{name}: the first ten {goes_on():.1f} s after a start beside a cut-off n1")
+        running.heal()
         goes_on()
         popped = set()
         for fault in FAULTS:

@@ -51,6 +51,35 @@ def test_it_tells_the_address_of_the_named_node():
     )
 
 
+@pytest.mark.parametrize(
+    "line", [WHERE, b"SENTINEL MASTERS", b"SENTINEL MASTER mymaster", b"HELLO 3", b"PING"]
+)
+def test_while_it_names_nobody_a_lookup_or_a_handshake_ends_the_connection(line):
+    client = connection(named=None)
+    client.receive(b"ROLE\r\n%b\r\nROLE\r\n" % line)
+    due = client.take()
+    assert due.closes and due.output == say(connection(), b"ROLE")
+
+
+def test_while_it_names_nobody_an_operator_can_still_ask_why():
+    client = connection(named=None, in_contact=1)
+    assert say(client, b"SENTINEL CKQUORUM mymaster").startswith(b"-NOQUORUM")
+    assert b"sentinel_masters:0" in say(client, b"INFO")
+    assert not client.take().closes
+
+
+def test_a_question_that_was_held_ends_the_connection_if_nobody_is_named_then():
+    views = [replace(VIEW, in_doubt=True)]
+    client = SentinelConnection(1, Sentinel("mymaster", lambda: views[-1]))
+    assert say(client, WHERE) == b"" and not client.take().closes
+
+    views.append(replace(VIEW, named=None))
+    client.go_on()
+
+    due = client.take()
+    assert due.closes and not due.output
+
+
 def test_the_redis_port_has_role_and_no_sentinel():
     assert say(RedisConnection(1), b"ROLE") == b"*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n"
     assert say(RedisConnection(1), b"SENTINEL MASTERS").startswith(b"-ERR unknown command")

@@ -177,7 +177,7 @@ def test_no_command_hides_from_the_tests_of_examples() -> None:
         hidden += [f"{page}: {line}" for line in indented]
         for language, block in FENCE.findall(read(page)):
             # `make test-failover` runs the configurations of libraries in other languages.
-            others = ("js", "ruby") if page == "docs/failover.md" else ()
+            others = ("js", "ruby", "php") if page == "docs/failover.md" else ()
             assert language in ("sh", "python", "toml", "text", *others), f"{page}: {block}"
             assert language != "python" or page not in ON_HOSTS, f"{page}: {block}"
             if language == "text":

@@ -116,7 +116,9 @@ class SimDoor:
 
     def connect_sentinel(self) -> GuestWire:
         """The same at the Sentinel port."""
-        return self.connect_to("sentinel", GuestWire)
+        wire = self.connect_to("sentinel", GuestWire)
+        wire.expects_close = True  # the port may name nobody
+        return wire
 
     def connect_to(self, protocol: str, kind: type[WireT]) -> WireT:
         """A new connection of this kind."""

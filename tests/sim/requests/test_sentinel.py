@@ -8,7 +8,7 @@ from kvnode.config import Settings
 from kvnode.core.values.store import OVERFULL
 from kvnode.protocol.liveness import Alive, Beat, Fitness, NameChoice, SentinelState
 from kvnode.protocol.messages import ChangeKind
-from kvnode.sim.judge.redis import NO_REPLY, ErrorReply
+from kvnode.sim.judge.redis import NO_REPLY
 from kvnode.sim.presets import draw
 from kvnode.sim.runner import run_case
 from kvnode.sim.workloads.sentinels import names_in
@@ -300,15 +300,13 @@ def test_a_question_waits_while_the_named_node_is_in_doubt():
 # ---- a node that is cut off --------------------------------------------------------------------
 
 
-def test_a_node_that_is_cut_off_names_nobody_in_each_library_s_way():
+def test_a_node_that_is_cut_off_closes_the_connections_that_ask_for_a_name():
     world = started()
     messages = subscriber(world, world.node("n1").door.connect_sentinel(), "SUBSCRIBE +sdown")
     cut_off(world, "n1")
     world.run(2_200)
-    address, masters, master = at_sentinel(
-        world, "n1", WHERE, "SENTINEL MASTERS", "SENTINEL MASTER mymaster"
-    )
-    assert (address, masters, type(master)) == (None, [], ErrorReply)
+    quorum, address = at_sentinel(world, "n1", "SENTINEL CKQUORUM mymaster", WHERE)
+    assert quorum.text.startswith("NOQUORUM") and address is NO_REPLY
     assert messages == [NO_REPLY]
 
 

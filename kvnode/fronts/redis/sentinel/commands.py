@@ -23,10 +23,6 @@ from kvnode.protocol.types import NodeId
 Args = Sequence[bytes]
 
 NO_SUCH_MASTER = Problem("ERR No such master with that name")
-NAMES_NOBODY = Problem(
-    "ERR this Sentinel knows of no node that can serve: it is starting, or is cut off from a "
-    "majority of the members. Ask another Sentinel"
-)
 CHANGES = [
     "config",
     "debug",
@@ -67,27 +63,29 @@ class Sentinel:
         """Whether a question for the named node had better wait."""
         return self._view().in_doubt
 
+    @property
+    def names_nobody(self) -> bool:
+        """Whether the commands of `NAMING` have no answer."""
+        return self._view().named is None
+
     def _view_of(self, name: bytes) -> SentinelView:
         if name != self._master:
             raise Refused(NO_SUCH_MASTER)
         return self._view()
 
     def address(self, args: Args) -> Reply:
-        """SENTINEL GET-MASTER-ADDR-BY-NAME. After an error, redis-rb would ask no other Sentinel."""
-        named = self._view().named
-        if named is None or args[0] != self._master:
+        """SENTINEL GET-MASTER-ADDR-BY-NAME."""
+        if args[0] != self._master:
             return NullArray()
-        return _host_and_port(named.address)
+        return _host_and_port(_named(self._view()).address)
 
     def master(self, args: Args) -> Reply:
-        """SENTINEL MASTER. Only after an error does node-redis ask another Sentinel."""
-        view = self._view_of(args[0])
-        return NAMES_NOBODY if view.named is None else self._describe(view, view.named)
+        """SENTINEL MASTER."""
+        return self._describe(self._view_of(args[0]))
 
     def masters(self, args: Args) -> Reply:
         """SENTINEL MASTERS."""
-        view = self._view()
-        return () if view.named is None else (self._describe(view, view.named),)
+        return (self._describe(self._view()),)
 
     def sentinels(self, args: Args) -> Reply:
         """SENTINEL SENTINELS."""
@@ -159,7 +157,8 @@ class Sentinel:
         ]
         return "\r\n".join(shown).encode()
 
-    def _describe(self, view: SentinelView, named: Named) -> Reply:
+    def _describe(self, view: SentinelView) -> Reply:
+        named = _named(view)
         own_id = run_id(view.cluster_id, named.node).decode()
         more = {
             "info-refresh": 0,
@@ -183,6 +182,11 @@ class Sentinel:
             Publication(b"+odown", b"master %b #quorum %d/%d" % (before, quorum, quorum)),
             Publication(b"+switch-master", b" ".join((before, *_host_and_port(new.address)))),
         ]
+
+
+def _named(view: SentinelView) -> Named:
+    assert view.named is not None, "the connection ends instead"
+    return view.named
 
 
 def _id(view: SentinelView, node: NodeId) -> str:
@@ -246,6 +250,8 @@ ROWS = {
 }
 NAMING = frozenset(("sentinel|get-master-addr-by-name", "sentinel|master", "sentinel|masters"))
 """The commands by which clients choose their node."""
+HANDSHAKES = frozenset(("hello", "ping"))
+"""The commands by which some clients choose the only Sentinel that they ask."""
 COMMAND_ROLES = dict.fromkeys((*ROWS, *SHARED), Role.READ)
 
 

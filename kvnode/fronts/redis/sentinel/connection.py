@@ -1,7 +1,9 @@
 """One connection to the Sentinel port.
 
 Promises: parsing, logins and their limits are those of the Redis port. A question for the named node waits
-while that is in doubt, with all behind it. Never: asks the node anything, so it can reach no key.
+while that is in doubt, with all behind it. While nobody is named, such a question or a handshake ends the
+connection: only that makes every library ask the next Sentinel. Never: asks the node anything, so it can
+reach no key.
 """
 
 from __future__ import annotations
@@ -15,7 +17,7 @@ from kvnode.fronts.redis import answers, pubsub
 from kvnode.fronts.redis.connection import Args, RedisConnection
 from kvnode.fronts.redis.guarded import GuardedRedis
 from kvnode.fronts.redis.resp import Command, pack_pushes
-from kvnode.fronts.redis.sentinel.commands import NAMING, ROWS, Sentinel, name_of
+from kvnode.fronts.redis.sentinel.commands import HANDSHAKES, NAMING, ROWS, Sentinel, name_of
 
 TOO_MANY_TOPICS = Problem(
     f"ERR a connection to the Sentinel port has at most {config.SENTINEL_TOPICS_MAX} subscriptions"
@@ -48,10 +50,12 @@ class SentinelConnection(RedisConnection):
             self._closing = True
         elif isinstance(name, Problem):
             self._refuse(command, name)
-        elif name not in ROWS:
-            super()._accept(command)
         elif name in NAMING and not self.hung_up and self._sentinel.in_doubt:
             self._deferred = [command]
+        elif (name in NAMING or name in HANDSHAKES) and self._sentinel.names_nobody:
+            self._closing = True
+        elif name not in ROWS:
+            super()._accept(command)
         else:
             self._pipeline.add(Known(self._reply_to(name, command)), self._packer())
 
