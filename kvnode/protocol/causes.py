@@ -502,6 +502,13 @@ RECEIPT_UNREADABLE = Cause(
     "another node was committing this transaction, and its outcome cannot be read",
     _STATUS,
 )
+GIVEN_UP = Cause(
+    "given_up",
+    Error.REFUSED,
+    "not carried out, because this node stood still while the request waited",
+    _AGAIN,
+    level="info",
+)
 HANDED_BACK = Cause(
     "handed_back",
     Error.REFUSED,

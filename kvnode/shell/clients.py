@@ -9,9 +9,10 @@ from collections.abc import Iterator
 from typing import Any
 
 from kvnode import config
-from kvnode.core.metering.instruments import ClientDirectory
+from kvnode.core.metering.instruments import ClientDirectory, Presence
 from kvnode.fronts.ports.clients import PortClient
 from kvnode.protocol.activity import ClientLabel
+from kvnode.protocol.types import Millis
 from kvnode.shell.doors import Doors
 from kvnode.shell.transport import Transport
 
@@ -39,6 +40,15 @@ class ConnectedClients(ClientDirectory):
     def has_left(self, client: Any, rid: int) -> bool:
         """Whether the client of a protocol port has closed its side before a request was answered."""
         return self._doors is None or self._doors.has_left(client, rid)
+
+    def on_stall(self, now: Millis, *, ends_writes: bool) -> None:
+        """The node has stood still."""
+        if self._doors is not None:
+            self._doors.on_stall(now, ends_writes=ends_writes)
+
+    def presence(self, client: Any, rid: int) -> Presence:
+        """Whether the client of a protocol port still waits for a request."""
+        return Presence.GONE if self._doors is None else self._doors.presence(client, rid)
 
     def collect(self) -> None:
         """Add what the connections have counted to their ports."""

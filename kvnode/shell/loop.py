@@ -243,6 +243,12 @@ class Loop:
             self._local.waiting_since = 0
         elif not self._local.waiting_since:
             self._local.waiting_since = now
+        # After a stall within this turn, the rest of it could build on a newer write that was just read.
+        if (
+            self._doors is not None
+            and (late := time.monotonic() * 1e3) - now >= config.FRONT_TIMEOUT_MS
+        ):
+            self._doors.on_stall(late)
 
     def _look(self, turn: Turn) -> None:
         """Before anything leaves: see who reads, and dial new neighbours."""

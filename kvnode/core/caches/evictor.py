@@ -18,7 +18,7 @@ from kvnode.core.state.budget import Background
 from kvnode.core.state.caches import span_of_database
 from kvnode.core.state.local import Local
 from kvnode.core.state.spans import read_span
-from kvnode.core.tasks.scheduler import Coroutine, Tasks
+from kvnode.core.tasks.scheduler import NOBODY, Coroutine, Tasks
 from kvnode.core.values.consensus import DELETED, HEAD_BYTES, LOCKED, VALUED
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import HOLE, Unreadable
@@ -94,7 +94,7 @@ class Evictor:
                 break
             if due <= now and key not in self._evicting and split_key(key)[0] not in resting:
                 room -= self.usage[split_key(key)[0]].values[key]
-                self._tasks.start(self._evict(key), of_transaction=False)
+                self._tasks.start(self._evict(key), NOBODY, of_transaction=False)
 
     def _count(self, db: int) -> None:
         """Go on with the scan for rows that no turn has shown: those of the boot, and of row files."""

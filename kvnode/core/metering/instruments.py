@@ -6,6 +6,7 @@ Promises: a simulated node measures nothing. Never: changes what the node does.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from enum import IntEnum
 from typing import NamedTuple, Protocol
 
 from kvnode.core.metering.record import RequestRecord
@@ -25,6 +26,15 @@ class NodeState(Protocol):
         """The wall time on which the members agree."""
 
 
+class Presence(IntEnum):
+    """Whether the client of a request still waits for it, after a stall."""
+
+    WAITING = 0
+    UNKNOWN = 1
+    """Its close may be hidden behind bytes that are being read."""
+    GONE = 2
+
+
 class ClientDirectory:
     """Who the clients are. Only the shell knows, and it overrides this."""
 
@@ -39,6 +49,13 @@ class ClientDirectory:
     def has_left(self, client: Address, rid: int) -> bool:
         """Whether the client of a protocol port has closed its side before a request was answered."""
         return False
+
+    def on_stall(self, now: Millis, *, ends_writes: bool) -> None:
+        """The node has stood still. ends_writes: for longer than any write may wait."""
+
+    def presence(self, client: Address, rid: int) -> Presence:
+        """Whether the client of a protocol port still waits for a request that is not answered yet."""
+        return Presence.WAITING
 
     def collect(self) -> None:
         """Add what the connections have counted to their ports."""
@@ -89,6 +106,10 @@ class Instruments:
     def time_spent(self, began: Millis, ended: Millis) -> TimeSpent:
         """What the process did in this time."""
         return TimeSpent()
+
+    def worked_ms(self, began: Millis, ended: Millis) -> Millis:
+        """For how long the loop has computed in this time, which has just ended."""
+        return 0
 
     def pauses(self) -> tuple[ProcessPause, ...]:
         """The last pauses of the process."""

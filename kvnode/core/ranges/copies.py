@@ -20,7 +20,7 @@ from kvnode.core.ranges.majority import Ranges, ValuePage, own_page, own_registe
 from kvnode.core.state.members import Wait
 from kvnode.core.state.outbox import Turn
 from kvnode.core.tasks.api import CoreApi, gather, unless_failed
-from kvnode.core.tasks.scheduler import Coroutine
+from kvnode.core.tasks.scheduler import NOBODY, Coroutine
 from kvnode.core.values.consensus import EXPIRING, LOCKED
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import HOLE, Unreadable
@@ -114,7 +114,9 @@ class SingleCopies:
 
         span = KeySpan(max(request.low, self._items), request.high, request.reverse)
         deadline = self._local.now + config.TABLE_HEDGE_MS
-        self._core.start(self._own(span, request.partition, request.limit, deadline), answer)
+        self._core.start(
+            self._own(span, request.partition, request.limit, deadline), NOBODY, answer
+        )
 
     def _has_copy(self, partition: int) -> bool:
         peers, standing = self._local.routes.peers, self._local.standing

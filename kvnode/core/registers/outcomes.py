@@ -42,7 +42,11 @@ class Redirected(Struct, frozen=True, gc=False):
     """The key has mode `eventual`, and the write goes on in that mode."""
 
 
-RoundOutcome: TypeAlias = Succeeded | ConditionFailed | Blocked | Redirected
+class GivenUp(Struct, frozen=True, gc=False):
+    """No write of the round was made, because a client may have given up (`state/abandoned.py`)."""
+
+
+RoundOutcome: TypeAlias = Succeeded | ConditionFailed | Blocked | Redirected | GivenUp
 
 OWN_VERSION = Succeeded(own_version=True)
 NO_VERSION = Succeeded(own_version=False)

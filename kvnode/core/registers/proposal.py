@@ -6,6 +6,7 @@ Never: sends anything.
     fenced              carry the value on, and refuse               `writeids.py`
     made already        carry the value on, and answer as then       `choice.py`
     older than restore  the outcome is unknown, unless this is a first attempt
+    abandoned           carry it on, if a proposal has left, and refuse   `state/abandoned.py`
     an eventual key     carry it on, and follow that mode            `state/modes.py`
     locked              carry it on, and wait                        `intents.py`
     condition fails     carry it on, fence a retry, and refuse       `rules.py`
@@ -29,6 +30,7 @@ from kvnode.core.registers.outcomes import (
     OWN_VERSION,
     Blocked,
     ConditionFailed,
+    GivenUp,
     Redirected,
 )
 from kvnode.core.registers.round import Round
@@ -76,6 +78,9 @@ def proposal_for(local: Local, one: Round, current: Record) -> Record | Failure:
             return _made(one, ask, current, choice)
         if not first and _predates_restore(local, one, ask):
             return causes.RESTORED_MEANWHILE()
+    if local.abandoned.applies and _is_forbidden(local, one):
+        one.outcome = GivenUp()
+        return (current or (MISSING,)) if one.maybe_applied else causes.GIVEN_UP()
     if one.newest and meets_eventual_key(one, current):
         one.outcome = Redirected()
         return current or (MISSING,)  # once this is chosen, no earlier proposal can be
@@ -90,6 +95,11 @@ def proposal_for(local: Local, one: Round, current: Record) -> Record | Failure:
         if ask.hedge_at and _may_be_made_in_eventual(local, ask):
             return causes.LATE_FOR_STRONG()
     return _next(local, one, ask, current, writes)
+
+
+def _is_forbidden(local: Local, operation: Round) -> bool:
+    clients = [each.client for each in (operation, *operation.riders)]
+    return any(map(local.abandoned.forbids_put, clients, operation.writes))
 
 
 def _predates_restore(local: Local, one: Round, ask: Put) -> bool:

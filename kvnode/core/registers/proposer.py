@@ -42,6 +42,7 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions.packing import pack_reply
+from kvnode.core.metering.instruments import Presence
 from kvnode.core.registers.acceptor import Acceptor
 from kvnode.core.registers.batches import RoundBatches
 from kvnode.core.registers.choice import as_of
@@ -50,6 +51,7 @@ from kvnode.core.registers.lanes import Lanes
 from kvnode.core.registers.onetrip import ONE_TRIP_PROTOCOL, OneTripWrites
 from kvnode.core.registers.outcomes import (
     Blocked,
+    GivenUp,
     Redirected,
     Succeeded,
 )
@@ -369,7 +371,8 @@ class Proposer:
             return self._redirect(one)
         proposal = self._proposal(one, current)
         if not isinstance(proposal, tuple):
-            return self.fail(one, proposal)
+            is_given_up = isinstance(one.outcome, GivenUp)
+            return self._give_up(one) if is_given_up else self.fail(one, proposal)
         if not proposal:
             return self._written([one])
         if proposal is one.record and _has_not_swapped(one) and self._holds_the_same(one):
@@ -427,6 +430,8 @@ class Proposer:
                 self._wait(one, outcome.intent, one.ballot)
             elif isinstance(outcome, Redirected):
                 self._redirect(one)
+            elif isinstance(outcome, GivenUp):
+                self._give_up(one)
             else:
                 one.maybe_applied = False  # the old value was chosen, over anything of ours
                 self.fail(one, outcome.reason)
@@ -514,6 +519,17 @@ class Proposer:
                 self.stragglers.miss((one.ask.key,), node)
         one.answer(self._local, failed)
         self._over(one)
+
+    def _give_up(self, operation: Round) -> None:
+        """Refuse the writes of a round whose clients have gone. The others begin anew, within their time."""
+        local, others = self._local, []
+        for each in (operation, *operation.riders):
+            if local.abandoned.presence([(each.client, each.ask.rid)]) is Presence.GONE:
+                refuse(local, each.client, each.ask, causes.GIVEN_UP())
+            else:
+                others.append(each.anew())
+        self._over(operation)
+        self._gathered += [each for each in others if self.lanes.enter(each)]
 
     def _redirect(self, one: Round) -> None:
         """End a round whose key has mode `eventual`."""

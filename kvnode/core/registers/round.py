@@ -124,6 +124,13 @@ class Round(Struct, gc=False):
     found: bool | None = None
     """Of a plain delete: whether the register had a value. None if it was found made already."""
 
+    def anew(self) -> Round:
+        """A round for its own request, which has left no trace so far."""
+        fresh = Round(self.client, self.ask, self.started, self.deadline, self.partition, self.poll)
+        fresh.answers = self.answers
+        fresh.began = self.began
+        return fresh
+
     def learn(self) -> None:
         """Take the latest value of the owners that have promised. Those without a vote here have the
         one that this node named, or one that it has taken from `Votes.values`.

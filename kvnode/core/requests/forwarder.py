@@ -182,6 +182,8 @@ class Forwarder:
 
     def _attempt(self, request: Forwarded, owner: NodeId) -> None:
         local = self._local
+        if local.abandoned.applies and self._is_forbidden(request):
+            return self._give_up(request)
         ask, rid = self._anew(request), self._rids.next()
         if type(ask) is Get:
             ask = with_room(local, request.client, ask)
@@ -208,6 +210,17 @@ class Forwarder:
         self._pending[rid] = request
         local.outbox.send(owner, onward)
         local.counters["forwarded"] += 1
+        return None
+
+    def _is_forbidden(self, request: Forwarded) -> bool:
+        put = request.ask
+        return type(put) is Put and self._local.abandoned.forbids_put(request.client, put)
+
+    def _give_up(self, request: Forwarded) -> None:
+        """Make no further attempt at a write. One that is open decides its outcome."""
+        if not request.attempts:
+            error = Error.INDETERMINATE if request.maybe_applied else Error.REFUSED
+            self._fail(request, causes.GIVEN_UP().with_error(error))
 
     # ---- answers ---------------------------------------------------------------------------
 

@@ -194,6 +194,8 @@ class Writer:
         """
         if read.heal and read.held is None:
             return self.ledger.refuse(read.client, ask, causes.DAMAGED_WITHOUT_SOURCE())
+        if self._local.abandoned.resumed_at > self.ledger.deadline(ask.timeout_ms, read.started):
+            return self.ledger.refuse(read.client, ask, causes.GIVEN_UP())
         record = read.held.record() if read.held is not None else ()
         # The context was judged when the request came; by now the wall clock may have been set
         # back.
@@ -277,6 +279,9 @@ class Writer:
         volatile = self._outbox.volatile or not owned
         if local.standing.refusal:  # the clock was set while this put waited for others
             self.ledger.refuse(client, ask, local.standing.refusal, volatile=volatile)
+            return None
+        if local.abandoned.applies and local.abandoned.forbids_put(client, ask):
+            self.ledger.refuse(client, ask, causes.GIVEN_UP())
             return None
         if past is None and ask.siblings:
             past = {}

@@ -31,6 +31,7 @@ caches.py      which databases are caches
 sweep.py       finds the rows that are due to expire or to be reaped
 duesoon.py     the registers that are due within a minute, by key
 deadlines.py   the deadlines of requests
+abandoned.py   which writes may not leave any more after a stall
 events.py      what happened, for people
 witnesses.py   what would stop this node is believed once a second member says it
 ports.py       what one mechanism needs of another, as protocols

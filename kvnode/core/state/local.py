@@ -25,6 +25,7 @@ from kvnode.core.metering.counts import RequestCounts
 from kvnode.core.metering.queues import QueueMeter
 from kvnode.core.metering.unsupported import UnsupportedCommands
 from kvnode.core.metering.untagged import UntaggedWork
+from kvnode.core.state.abandoned import AbandonedWrites
 from kvnode.core.state.budget import Budget
 from kvnode.core.state.caches import Caches
 from kvnode.core.state.contention import Contention
@@ -62,6 +63,7 @@ class Local:
     __slots__ = (
         "_steady_ahead",
         "_wall_ahead",
+        "abandoned",
         "activity",
         "ahead",
         "boot",
@@ -158,6 +160,7 @@ class Local:
         self.events = EventLog(me)
         self.counters: Counter[str] = Counters()
         self.activity = Activity(self, functions.reads, settings.slow_request_ms)
+        self.abandoned = AbandonedWrites(me, self.activity)
         self.queues = QueueMeter(self)
         self.unsupported = UnsupportedCommands(
             lambda: self.wall,
@@ -204,13 +207,16 @@ class Local:
 
         noted: how late it was in the last boot, by its steady clock. This one must not be behind it.
         """
-        self.started, self._wall_ahead = now, wall - now
+        self.now = self.started = now
+        self._wall_ahead = wall - now
         self._steady_ahead = max(wall, noted) - now
 
     def pass_time(self, now: Millis, wall: WallMillis) -> Millis:
         """A turn begins. By how much the wall clock was set since the last one."""
-        assert now >= self.now
-        self.now = now
+        since, self.now = self.now, now
+        if not 0 <= now - since < config.FRONT_TIMEOUT_MS:
+            assert now >= since
+            self.abandoned.on_stall(since, now)
         self.clock.wall = wall
         self.cluster_wall = wall + self.median_ahead
         self.steady = int(now + self._steady_ahead)
@@ -221,6 +227,11 @@ class Local:
     def wall(self) -> WallMillis:
         """The wall clock of this turn."""
         return self.clock.wall
+
+    @property
+    def running_ms(self) -> Millis:
+        """Like `now`, but it stands still with the node. It measures the work that extends a deadline."""
+        return self.now - self.abandoned.stood_still_ms
 
     def set_median_ahead(self, ms: int) -> None:
         """The members' clocks were compared anew."""

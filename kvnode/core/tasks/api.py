@@ -18,7 +18,7 @@ from kvnode.core.state.budget import Background
 from kvnode.core.state.dispatch import Handled
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Turn
-from kvnode.core.tasks.scheduler import Coroutine, Future, Tasks
+from kvnode.core.tasks.scheduler import Coroutine, Future, Serves, Tasks
 from kvnode.protocol import causes
 from kvnode.protocol.failures import Failure
 from kvnode.protocol.faults import Fault
@@ -91,9 +91,11 @@ class CoreApi:
         self.rids, self.sleep = tasks.rids, tasks.sleep
         self._tasks = tasks
 
-    def start(self, coroutine: Coroutine[Any], then: Callable[[Any], object]) -> None:
+    def start(
+        self, coroutine: Coroutine[Any], serves: Serves, then: Callable[[Any], object]
+    ) -> None:
         """Run a coroutine until it has to wait. `then` gets its value in the end."""
-        self._tasks.start(self._guarded(coroutine, then), of_transaction=False)
+        self._tasks.start(self._guarded(coroutine, then), serves, of_transaction=False)
 
     def _guarded(self, coroutine: Coroutine[Any], then: Callable[[Any], object]) -> Coroutine[None]:
         try:
@@ -108,9 +110,9 @@ class CoreApi:
         then(value)
 
     def spawn(self, coroutine: Coroutine[Any]) -> Future:
-        """Run a coroutine beside the caller."""
+        """Run a coroutine beside the caller, and for the same request."""
         future = Future()
-        self.start(coroutine, future.resolve)
+        self.start(coroutine, self._tasks.serves, future.resolve)
         return future
 
     def within(self, ms: Millis, future: Future) -> Future:

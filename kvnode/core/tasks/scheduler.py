@@ -18,11 +18,12 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
+from kvnode.core.state.abandoned import Requests
 from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.local import Local
 from kvnode.protocol import causes
 from kvnode.protocol.messages import Failed, Get, Got, Put, Transact, Written
-from kvnode.protocol.types import Millis
+from kvnode.protocol.types import Address, Millis
 
 T = TypeVar("T")
 Outcome: TypeAlias = Got | Written | Failed | ScriptResult
@@ -51,12 +52,22 @@ class Future:
 OwnRequest: TypeAlias = Get | Put | Transact | ScriptJob
 Coroutine: TypeAlias = Generator[Future | Sequence[OwnRequest], Any, T]
 """Any task that ends with a `T`."""
+Serves: TypeAlias = Callable[[], Requests]
+"""Tells the requests for which a task writes, so that it stops with them (`state/abandoned.py`)."""
+NOBODY: Serves = tuple
+"""For a task that only reads, settles, or does background work."""
+
+
+def serving(client: Address, rid: int) -> Serves:
+    """For a task of one request."""
+    return lambda: ((client, rid),)
 
 
 class Task(Struct, eq=False):
     """A generator under way."""
 
     steps: Coroutine[object]
+    serves: Serves
     of_transaction: bool
     asks: Sequence[OwnRequest] = ()
     answers: dict[int, Outcome] = {}
@@ -84,10 +95,18 @@ class Tasks:
         self._asked: dict[int, Task] = {}
         self.jobs: list[ScriptJob] = []
         """Requests for the Lua process, until the shell takes them."""
+        self.serves = NOBODY
+        """That of the task that runs at this moment."""
+        local.abandoned.served_by = self._served_by
 
-    def start(self, steps: Coroutine[object], *, of_transaction: bool = True) -> None:
+    def start(
+        self, steps: Coroutine[object], serves: Serves, *, of_transaction: bool = True
+    ) -> None:
         """Run a task until it has to wait."""
-        self._advance(Task(steps, of_transaction), None)
+        self._advance(Task(steps, serves, of_transaction), None)
+
+    def _served_by(self, rid: int) -> Requests:
+        return self._asked[rid].serves() if rid in self._asked else ()
 
     def sleep(self, ms: Millis) -> Future:
         """A future that is done after this time; in the next turn for none."""
@@ -99,6 +118,7 @@ class Tasks:
         return future
 
     def _advance(self, task: Task, value: object) -> None:
+        outer, self.serves = self.serves, task.serves
         try:
             asks = task.steps.send(value)
             while not asks or (type(asks) is not list and isinstance(asks, Future)):
@@ -111,6 +131,8 @@ class Tasks:
                     return
         except StopIteration:
             return
+        finally:
+            self.serves = outer
         task.asks = asks
         self.transactions += task.of_transaction
         if task.answers:

@@ -67,7 +67,7 @@ class Bundles:
             commands.append(waiting.popleft())
         request = replace(first.request, steps=tuple([each.request.steps[0] for each in commands]))
         answer = partial(self._answer, key, commands)
-        self._add(Pending(request, [key], answer, first.timeout, first.deadline))
+        self._add(Pending(request, [key], answer, first.timeout, first.deadline, parts=commands))
 
     def _may_follow(self, earlier: KeyStep, later: KeyStep) -> bool:
         """A string of a transaction has to fit only in the end: no command may hide that another overflows."""
@@ -88,7 +88,7 @@ class Bundles:
         elif replies := _replies_in(outcome):
             for each, reply in zip(commands, replies, strict=True):
                 each.answer(pack_reply([reply]))
-        else:  # one of them has broken a limit, and nothing was written
+        else:  # one of them has broken a limit or was given up, and nothing was written
             for each in commands:
                 self._add(each)
 

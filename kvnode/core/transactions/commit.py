@@ -28,7 +28,7 @@ from kvnode.core.metering.untagged import spans_slots
 from kvnode.core.state.local import Local
 from kvnode.core.state.memory import OUT_OF_MEMORY
 from kvnode.core.state.ports import ListOutcome
-from kvnode.core.tasks.scheduler import Coroutine, Future, Tasks
+from kvnode.core.tasks.scheduler import NOBODY, Coroutine, Future, Tasks
 from kvnode.core.transactions.evaluator import Evaluator
 from kvnode.core.transactions.locking import (
     ABORTED,
@@ -41,7 +41,7 @@ from kvnode.core.transactions.locking import (
     reply_of,
 )
 from kvnode.core.transactions.oneround import Stager, Stages, decide
-from kvnode.core.transactions.pending import HANDED_BACK, Pending
+from kvnode.core.transactions.pending import HANDED_BACK, Pending, requests_of
 from kvnode.core.transactions.plan import BatchPlan, Planner, content_in_record, has_head
 from kvnode.core.transactions.receipts import is_used, receipt_with
 from kvnode.core.transactions.sizes import windows
@@ -109,17 +109,20 @@ class BatchCommit:
         self.began = now = local.now
         self._must_lock = self.has_forwarded = False
         allowed_ms: Millis = config.FOREVER_MS
+        left_ms: Millis = config.FOREVER_MS
         for each in members:
             if each.timeout < allowed_ms:  # by hand: `min` costs more than the rest
                 allowed_ms = each.timeout
-            if each.deadline - now < allowed_ms:
-                allowed_ms = each.deadline - now
+            if each.deadline - now < left_ms:
+                left_ms = each.deadline - now
             if each.must_lock:
                 self._must_lock = True
             if each.receipt is not None:
                 self.has_forwarded = True
             self.claimed += each.keys
-        self.allowed_ms = allowed_ms
+        self.allowed_ms = allowed_ms if allowed_ms < left_ms else left_ms
+        self._ends = now + left_ms
+        """The first deadline of its transactions. No retry has time beyond it."""
         self._declared = len(planner.keys) + len(planner.overwritten)
         self._rank = new_rank(local)
 
@@ -127,7 +130,18 @@ class BatchCommit:
     def _deadline(self) -> Millis:
         """Evaluations have limits of their own, and each page or undeclared key takes time."""
         extra = self.planner.computed_ms + self._locking_ms + config.PAGE_MS * self._extra_keys
-        return self.began + self.allowed_ms + extra
+        ends = self.began + self.allowed_ms
+        return (ends if ends < self._ends else self._ends) + extra
+
+    @property
+    def _left_ms(self) -> Millis:
+        """The time that is left for all further swaps."""
+        return self._ends + self.planner.computed_ms - self._local.now
+
+    def _may_write(self) -> bool:
+        """Whether a commit without locks may begin. Its steps then end within `FRONT_TIMEOUT_MS`."""
+        abandoned = self._local.abandoned
+        return not (abandoned.applies and abandoned.forbids(requests_of(self.members)))
 
     def run(self) -> Coroutine[None]:
         """Carry the batch out. It ends when its keys are free again."""
@@ -191,11 +205,11 @@ class BatchCommit:
 
     def _read_twice(self, keys: list[bytes]) -> Coroutine[list[bytes] | Failed | None]:
         """For large values, which a lock and its release would each write. The locks keep their time."""
-        batch, began = self.planner.batch, self._local.now
+        batch, began = self.planner.batch, self._local.running_ms
         snapshots = Snapshots(self._local, self._host.tasks, self._deadline, batch.holder)
         records = yield from snapshots.unchanged(keys)
         batch.wanted_bytes = max(batch.wanted_bytes, snapshots.size)
-        self._locking_ms += self._local.now - began
+        self._locking_ms += self._local.running_ms - began
         return records
 
     def _with_swap(self, key: bytes) -> Coroutine[Progress]:
@@ -218,6 +232,8 @@ class BatchCommit:
                 return plan
             if not plan.changes:
                 return plan.replies
+            if self._left_ms < 1:
+                return ABORTED
             verbatim = self._local.protocol >= VERBATIM_PROTOCOL
             old, new = plan.reads[key], plan.changes[key]
             swap = self._put(key, SWAP, swapping(old, new, dated=plan.after > 0, verbatim=verbatim))
@@ -250,7 +266,7 @@ class BatchCommit:
         return (yield from self.planner.plan({key: content}, self.allowed_ms))
 
     def _put(self, key: bytes, name: bytes, args: tuple[bytes, ...]) -> Put:
-        rid, ms = self._host.tasks.rids.next(), int(self.allowed_ms) or 1
+        rid, ms = self._host.tasks.rids.next(), max(1, int(min(self.allowed_ms, self._left_ms)))
         return Put(rid, key, None, DEFAULT, STRONG, ms, number=self._rank, function=name, args=args)
 
     # ---- in one round, or by a record ------------------------------------------------------
@@ -337,6 +353,8 @@ class BatchCommit:
                 return HANDED_BACK, None
             versions = not asks or self.planner.sees_versions
             if plan.replies and not handed_back and plan.holds_with(contents, versions=versions):
+                if not self._may_write():
+                    break  # the first lock is refused
                 self._note_users(plan)
                 intent = new_intent(local, min(wanted), 0, self._rank)
                 intent = replace(intent, until=0, staged=attempt.ballot)
@@ -422,7 +440,7 @@ class BatchCommit:
             writes = IntentWrites(local, host.tasks.rids, intent)
             attempt = Attempt(local, writes, first.request.watched, self._deadline)
             if len(keys) + self.planner.batch.pages_read > config.RENEWED_KEYS_MIN:
-                host.tasks.start(attempt.keep_alive(host.tasks))
+                host.tasks.start(attempt.keep_alive(host.tasks), NOBODY)
             if tries == config.TRANSACTION_TRIES and host.gives_way(self, if_contended=True):
                 local.contention.giving_way.add(intent.id)
             try:
@@ -496,7 +514,7 @@ class BatchCommit:
                 plan.replies and plan.holds_with(attempt.contents, versions=versions)
             ):
                 if not plan.replies and has_head(attempt.contents):  # its work is not known yet
-                    self._host.tasks.start(attempt.keep_alive(self._host.tasks))
+                    self._host.tasks.start(attempt.keep_alive(self._host.tasks), NOBODY)
                 renewed = yield from self.planner.plan(
                     attempt.contents, self.allowed_ms, locked=True
                 )
@@ -514,14 +532,14 @@ class BatchCommit:
         self, attempt: Attempt, holds: Wanted, plan: BatchPlan
     ) -> Coroutine[Reply | Failed]:
         """Lock a part of a large transaction. That has time for as long as it makes progress."""
-        began = self._local.now
+        began = self._local.running_ms
         if attempt.windows:
             attempt.writes.timeout_ms = config.BALLOT_LIFE_MS
-            self._host.tasks.start(attempt.keep_alive(self._host.tasks))
+            self._host.tasks.start(attempt.keep_alive(self._host.tasks), NOBODY)
         stop = yield from attempt.hold(holds, self.planner.overwritten)
         attempt.share_contents(holds, plan.reads)
         if attempt.windows and stop == ():
-            self._locking_ms += self._local.now - began
+            self._locking_ms += self._local.running_ms - began
             attempt.deadline = self._deadline
         attempt.windows += 1
         return stop

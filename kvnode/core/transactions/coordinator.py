@@ -27,7 +27,7 @@ from kvnode.core.metering.counts import DOOR_PREFIX
 from kvnode.core.state.local import Local
 from kvnode.core.state.memory import OUT_OF_MEMORY, RequestId
 from kvnode.core.state.ports import ListOutcome, Publishes
-from kvnode.core.tasks.scheduler import Coroutine, Steps, Tasks
+from kvnode.core.tasks.scheduler import NOBODY, Coroutine, Steps, Tasks, serving
 from kvnode.core.transactions.bundles import Bundles
 from kvnode.core.transactions.commit import ReadList
 from kvnode.core.transactions.evaluator import Batch
@@ -123,7 +123,7 @@ class Transactions:
         elif len(keys) > 1 and (too_much := values_problem(local, ask, keys)):
             return self._answer(client, ask.rid, too_much)
         elif ask.messages:
-            return self.tasks.start(self._publishing(client, ask))
+            return self.tasks.start(self._publishing(client, ask), serving(client, ask.rid))
         elif SCRIPT not in functions:
             if self._expects_pages(ask, functions):
                 return self._with_pages(client, ask)
@@ -212,7 +212,7 @@ class Transactions:
         def answer(result: bytes | Failed) -> None:
             if isinstance(result, Failed) and result.cause == causes.EVENTUAL_KEY:
                 if self._local.now < deadline:
-                    return self.tasks.start(again())
+                    return self.tasks.start(again(), NOBODY)
                 result = CHANGING
             elif isinstance(result, Failed):
                 result = replace(result, maybe_applied=False)  # whatever its leader has done
@@ -269,7 +269,7 @@ class Transactions:
             read = partial(self._read_pages, client, ask, deadline)
             if self._reads_in_queue(ask, ask.keys, functions):
                 return self._read_under_locks(client, ask, deadline, read)
-            return self.tasks.start(read())
+            return self.tasks.start(read(), NOBODY)
         self._local.counters["paged_writes"] += 1
         return self._commit(client, ask, ask.keys)
 
@@ -329,7 +329,8 @@ class Transactions:
             if result is not CHANGING:
                 return self._after_first_try(client, ask, result)
             records = {}
-        return self.tasks.start(self._transact(client, ask.with_steps(), keys, deadline, records))
+        steps = self._transact(client, ask.with_steps(), keys, deadline, records)
+        return self.tasks.start(steps, serving(client, ask.rid))
 
     def _transact(
         self, client: Address, ask: Transact, keys: list[bytes], deadline: Millis, known: Reading
@@ -414,7 +415,8 @@ class Transactions:
             self.tasks.start(
                 self._settle_staged(key, named)
                 if intent.staged
-                else self._settle(key, named, urgent)
+                else self._settle(key, named, urgent),
+                NOBODY,
             )
 
     def _settle_staged(self, key: bytes, intent: Intent) -> Steps[None]:
@@ -463,7 +465,7 @@ class Transactions:
             reply = replace(result, rid=page.rid) if isinstance(result, Failed) else shown(result)
             self._local.outbox.ack(client, reply)
 
-        self.tasks.start(steps())
+        self.tasks.start(steps(), NOBODY)
 
     def on_tick(self, now: Millis) -> None:
         """Collect pages."""

@@ -19,10 +19,10 @@ from kvnode import config
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
-from kvnode.core.tasks.scheduler import Coroutine, Tasks
+from kvnode.core.tasks.scheduler import NOBODY, Coroutine, Tasks
 from kvnode.core.transactions.locking import ABORTED
 from kvnode.core.transactions.pending import HANDED_BACK, Pending
-from kvnode.core.transactions.receipts import ReceiptNames, take_back
+from kvnode.core.transactions.receipts import ReceiptNames, forwarded_at, take_back
 from kvnode.protocol.messages import Failed
 from kvnode.protocol.redis.databases import STORED, TABLES_HEADER, key_problem
 from kvnode.protocol.redis.pages import is_receipt
@@ -115,6 +115,8 @@ class Forwarding:
         """Forward a transaction if it has a leader. It keeps some of its time, in case it comes back."""
         local, request = self._local, pending.request
         if (leader := self.leader_for(pending)) is None:
+            return False
+        if local.abandoned.applies and local.abandoned.forbids(pending.requests):
             return False
         pending.may_forward = False
         contended = [key for key in pending.keys if key in local.contention.keys]
@@ -231,7 +233,7 @@ class Forwarding:
         if sent.patience == config.LEADER_SILENT_MS:
             self._passed_over[sent.leader] = local.now + config.FORWARD_CONTENDED_MS
         self._only_contended_until = local.now + config.FORWARD_CONTENDED_MS
-        self._tasks.start(self._recover(sent))
+        self._tasks.start(self._recover(sent), NOBODY)
 
     def _recover(self, sent: AtLeader) -> Coroutine[None]:
         self._recovering += 1
@@ -276,7 +278,9 @@ class Forwarding:
         left = min(forwarded.deadline - local.steady, config.FORWARDED_MS_MAX)
         sound = is_receipt(forwarded.receipt.key) and all(map(_is_of_client, keys))
         serves = local.caches.learnt and not local.standing.refusal
-        if left < 1 or not (sound and serves):
+        # Its node may have stood still before the message left, and only that can see the client's close.
+        is_stale = local.cluster_wall - forwarded_at(forwarded.receipt) >= config.FRONT_TIMEOUT_MS
+        if left < 1 or is_stale or not (sound and serves):
             return answer(HANDED_BACK)
         for key in forwarded.contended:
             local.contention.mark(key, local.now)

@@ -5,12 +5,13 @@ Promises: `answer` is called once. Never: knows who its client is.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from typing import TypeAlias
 
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.core.state.abandoned import Requests
 from kvnode.core.state.demand import is_abandoned
 from kvnode.core.state.local import Local
 from kvnode.protocol import causes
@@ -59,7 +60,16 @@ class Pending(Struct, eq=False):
     """What its scripts are expected to take. It is set when it could join a batch."""
     port_since: Millis | None = None
     """When it began to wait, if its client is one of a protocol port."""
+    parts: Sequence[Pending] = ()
+    """The commands that it consists of, if it is a bundle."""
     _weight: int = 0
+
+    @property
+    def requests(self) -> Requests:
+        """Those that it carries out for clients of this node."""
+        if self.client is None:
+            return requests_of(self.parts)
+        return [(self.client, self.request.rid)]
 
     def is_abandoned(self, local: Local) -> bool:
         """Whether it has waited for long, and its client has left."""
@@ -91,3 +101,8 @@ class Pending(Struct, eq=False):
                 weight += (len(args) + len(step.more)) // config.WEIGHT_ARGUMENTS
                 self._weight += weight + sum(map(len, args)) // config.WEIGHT_BYTES
         return self._weight
+
+
+def requests_of(transactions: Iterable[Pending]) -> Requests:
+    """The requests of all these."""
+    return [request for each in transactions for request in each.requests]

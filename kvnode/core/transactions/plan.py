@@ -138,14 +138,15 @@ class Planner:
             if wall is None:
                 return EXPIRING if certain else BatchPlan(reads)
             contents = reads | self.overwritten if self.overwritten else reads
-            began = self.evaluating_since = local.now
+            self.evaluating_since = local.now
+            began = local.running_ms
             batch.unused_keys = ()
             evaluated = yield from self._evaluator.evaluate(batch, contents, wall)
             self.evaluating_since = 0
             written = len(evaluated[1]) if type(evaluated) is tuple else 0
             if len(reads) + written + batch.pages_read > config.LARGE_PLAN_KEYS:
                 yield self._tasks.sleep(0)
-            self.computed_ms += local.now - began
+            self.computed_ms += local.running_ms - began
             if type(evaluated) is tuple and written <= 1 and not batch.unused_keys:
                 replies, changes, after = evaluated
                 return BatchPlan(reads, wall, replies, changes, after)

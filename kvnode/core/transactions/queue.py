@@ -14,6 +14,7 @@ See docs/internals/commit-queue.md "Batches".
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 from itertools import count
 
 from msgspec import Struct
@@ -21,6 +22,7 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.core.functions import Reply
 from kvnode.core.functions.packing import pack_reply
+from kvnode.core.metering.instruments import Presence
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.local import Local
 from kvnode.core.state.memory import OUT_OF_MEMORY
@@ -31,7 +33,7 @@ from kvnode.core.transactions.evaluator import Evaluator
 from kvnode.core.transactions.forwarding import Forwarding
 from kvnode.core.transactions.locking import ABORTED, is_committed
 from kvnode.core.transactions.oneround import Stager
-from kvnode.core.transactions.pending import HANDED_BACK, Pending
+from kvnode.core.transactions.pending import HANDED_BACK, Pending, requests_of
 from kvnode.core.transactions.sharing import SharedCommits
 from kvnode.protocol import causes
 from kvnode.protocol.messages import Error, Failed
@@ -127,10 +129,12 @@ class CommitQueue:
         self._running[commit] = None
         for key in commit.claimed:
             self._claims[key] = commit
-        self.tasks.start(self._run(commit))
+        self.tasks.start(self._run(commit), partial(requests_of, members))
 
     def _run(self, commit: BatchCommit) -> Coroutine[None]:
         try:
+            if self.local.abandoned.applies and (yield from self._await_clients(commit.members)):
+                commit = self._replace(commit)
             yield from commit.run()
             while commit.lacks_memory:
                 commit = self._replace(commit)
@@ -164,6 +168,16 @@ class CommitQueue:
         for key in new.claimed:
             self._claims.setdefault(key, new)
         return new
+
+    def _await_clients(self, members: list[Pending]) -> Coroutine[bool]:
+        """Wait while the ports look for the closes of these clients. Ends with whether it has waited."""
+        local, began = self.local, self.local.now
+        until = min([each.begins_by for each in members])
+        while (
+            local.abandoned.presence(requests_of(members)) is Presence.UNKNOWN and local.now < until
+        ):
+            yield self.tasks.sleep(config.TICK_MS)
+        return local.now > began
 
     def _await_memory(self, commit: BatchCommit) -> Coroutine[bool]:
         """Wait, without a lock, and refuse the transactions whose time runs out. False if none is left."""
@@ -293,7 +307,15 @@ class CommitQueue:
             commit.lacks_memory = True
             return
         again = []
-        if is_committed(result) is False:
+        if (
+            isinstance(result, Failed)
+            and result.cause == causes.GIVEN_UP
+            and not result.maybe_applied
+        ):
+            presence = self.local.abandoned.presence
+            again = [each for each in members if presence(each.requests) is not Presence.GONE]
+            self._set_waiting(again + self.waiting)
+        elif is_committed(result) is False:
             again = self._after_conflict(members, result)
             if len(members) > 1 and not again:
                 again = _to_repeat(commit, members, result)

@@ -9,14 +9,14 @@ from __future__ import annotations
 from kvnode import config
 from kvnode.core.functions import Content
 from kvnode.core.state.local import Local
-from kvnode.core.tasks.scheduler import Coroutine, Tasks
+from kvnode.core.tasks.scheduler import NOBODY, Coroutine, Tasks
 from kvnode.core.transactions.locking import Attempt, IntentWrites, new_intent
 from kvnode.protocol import causes
 from kvnode.protocol.messages import Failed
 from kvnode.protocol.redis.kinds import PAGE
 from kvnode.protocol.redis.pages import receipt_key
 from kvnode.protocol.transactions import URGENT, ReceiptName
-from kvnode.protocol.types import Millis
+from kvnode.protocol.types import Millis, WallMillis
 
 UNKNOWN = Failed.of(causes.RECEIPT_UNREADABLE(), maybe_applied=True)
 
@@ -24,6 +24,11 @@ UNKNOWN = Failed.of(causes.RECEIPT_UNREADABLE(), maybe_applied=True)
 def receipt_with(name: ReceiptName, reply: bytes) -> Content:
     """The content of a receipt. An empty reply says that the transaction was taken back."""
     return Content(reply, name.expires_at, 0, PAGE)
+
+
+def forwarded_at(name: ReceiptName) -> WallMillis:
+    """When the transaction with this receipt was forwarded, by the cluster's clock."""
+    return name.expires_at - config.FORWARDED_REPLY_MS
 
 
 def is_used(name: ReceiptName, found: Content) -> bool:
@@ -63,7 +68,7 @@ def take_back(
         writes = IntentWrites(local, tasks.rids, new_intent(local, name.key, 1, began=URGENT))
         attempt = Attempt(local, writes, {}, deadline)
         outcome = yield from _decide(attempt, name)
-        tasks.start(attempt.end())
+        tasks.start(attempt.end(), NOBODY)
         if outcome is not None:
             return outcome
         yield tasks.sleep(config.INTENT_WAIT_MS_MIN)

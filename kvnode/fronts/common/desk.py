@@ -19,7 +19,7 @@ the one that was written last.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container, Sequence, Set
 from random import Random
 from typing import Any, TypeAlias, cast
 
@@ -70,6 +70,7 @@ AS_TRANSACTION = Simple("as a transaction")
 """In place of a known reply: the run was sent as a transaction, which can use pages."""
 ASK_AGAIN = Simple("ask again")
 """In place of a reply: the run has done nothing, and has to be sent in that way."""
+GIVEN_UP = Problem(f"TRYAGAIN {causes.GIVEN_UP().sentence}", cause=causes.GIVEN_UP)
 
 Tell: TypeAlias = Callable[[Connection, Ask], Reply]
 """Answers what only the node itself knows."""
@@ -119,6 +120,10 @@ class Desk:
         """Whether its client has left while commands were overdue (`ports/overdue.py`)."""
         self._refuses_all = False
         """Whether a write has been refused for that."""
+        self._interrupted_writes: Set[int] = frozenset()
+        """The ids of the writes that the node had begun when it last stood still."""
+        self.ended_writes: Set[int] = frozenset()
+        """Those of them whose time has run out in a stall. They are not asked again."""
         self._fewest_copies: int | None = None
         """The fewest nodes that have acknowledged one of its writes in a weaker mode."""
 
@@ -152,6 +157,22 @@ class Desk:
         """After so long a stall, writes that have waited are refused even if their client is still there."""
         return config.FOREVER_MS
 
+    def on_stall(self, *, ends_writes: bool) -> None:
+        """The node has stood still. ends_writes: for longer than any write may wait."""
+        held = {getattr(message, "rid", -1) for message in self._held}
+        self._interrupted_writes = {
+            rid
+            for rid, (question, _) in self._asked.items()
+            if rid not in held and writes_any(question, (ANY_KEY,), self._functions)
+        }
+        if ends_writes:
+            self.ended_writes = self._interrupted_writes
+
+    @property
+    def has_interrupted_writes(self) -> bool:
+        """Whether one of the writes that the node had begun at its last stall is not answered."""
+        return not self._interrupted_writes.isdisjoint(self._asked)
+
     def hold(self, messages: list[m.Message]) -> None:
         """These messages of `take` have not reached the node. A later `take` decides on them again."""
         self._held.extendleft(reversed(messages))
@@ -169,10 +190,20 @@ class Desk:
             if siblings and self._ask_for_whole_value(message, question, wall):  # type: ignore[arg-type]
                 continue
             reply = self._heard(message, *asked, wall)
+            if self.ended_writes:
+                reply = self._unless_ended(rid, reply)
             if reply is ASK_AGAIN:
                 self._held.append(self._as_transaction(rid, cast("Run", asked[0])))
             else:
                 self.connection.answer(rid - 1, reply)
+
+    def _unless_ended(self, rid: int, reply: Reply) -> Reply:
+        """The reply to a write, but an error in place of one after which it would begin with new time."""
+        if rid not in self.ended_writes:
+            return reply
+        self.ended_writes = self.ended_writes - {rid}
+        is_unbegun = type(reply) is Problem and reply.code in ("TRYAGAIN", "CLUSTERDOWN")
+        return GIVEN_UP if is_unbegun or reply is ASK_AGAIN else reply
 
     def _hear_unasked(self, message: object) -> None:
         if isinstance(message, Push):
@@ -206,7 +237,7 @@ class Desk:
         connection = self.connection
         assert connection.lone is not None
         lone, packer = connection.lone
-        if type(message) is m.Failed:
+        if type(message) is m.Failed and message.rid not in self.ended_writes:
             busy = message.error == m.Error.OVERLOADED and not message.maybe_applied
             if busy or (isinstance(lone, list) and len(set(lone)) > 1):
                 self._asked.pop(message.rid, None)
@@ -214,6 +245,8 @@ class Desk:
                 return None
         if not isinstance(lone, list):
             reply = self._heard(message, lone, self._asked.pop(message.rid)[1], wall)
+            if self.ended_writes:
+                reply = self._unless_ended(message.rid, reply)
             if reply is ASK_AGAIN:
                 connection.enqueue()
                 return None

@@ -333,7 +333,7 @@ def _lacks_room(problem: Problem) -> bool:
 
 def _fails_all(functions: Functions, entries: list[Entry], problem: Problem) -> bool:
     """Whether the error of a group is that of each of its commands."""
-    if problem.code == NOT_SURE:
+    if problem.code == NOT_SURE or problem.cause == causes.GIVEN_UP:
         return True
     if _lacks_room(problem) or problem.unread:
         return False

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.ranges.majority import Ranges, ValuePage, own_page, span_under, value_in
 from kvnode.core.tasks.api import CoreApi, gather, unless_failed
-from kvnode.core.tasks.scheduler import Coroutine
+from kvnode.core.tasks.scheduler import NOBODY, Coroutine
 from kvnode.core.values.store import HOLE, Unreadable
 from kvnode.fronts.dynamodb.catalog import Catalog, Invocation, no_table
 from kvnode.fronts.dynamodb.failures import error_of
@@ -94,7 +94,7 @@ class TableJobs:
                 and name not in self._running | self._resting.keys()
             ):
                 self._running.add(name)
-                self._core.start(self._run(*name), partial(self._ended, name))
+                self._core.start(self._run(*name), NOBODY, partial(self._ended, name))
 
     def _run(self, name: str, job: Job) -> Coroutine[Millis]:
         table = yield from self._catalog.read(name)  # this node's own copy may never be chosen

@@ -14,7 +14,7 @@ from kvnode import config
 from kvnode.core.functions import Problem
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.tasks.api import CoreApi, gather, unless_failed
-from kvnode.core.tasks.scheduler import Coroutine
+from kvnode.core.tasks.scheduler import NOBODY, Coroutine
 from kvnode.fronts.dynamodb.catalog import Catalog, Invocation
 from kvnode.fronts.dynamodb.failures import error_of
 from kvnode.fronts.dynamodb.jobs import NO_REQUEST
@@ -40,11 +40,13 @@ class TableRestore:
 
     def on_rows(self, client: ClientId, request: RestoreTable) -> None:
         """An operator sends items and index entries."""
-        self._core.start(self._write(request.rows), partial(self._reply, client, request.rid))
+        self._core.start(
+            self._write(request.rows), NOBODY, partial(self._reply, client, request.rid)
+        )
 
     def on_publish(self, client: ClientId, request: PublishTable) -> None:
         """An operator has sent all rows."""
-        self._core.start(self._publish(request), partial(self._reply, client, request.rid))
+        self._core.start(self._publish(request), NOBODY, partial(self._reply, client, request.rid))
 
     def _write(self, rows: dict[bytes, bytes]) -> Coroutine[int]:
         if not all(_is_row(key, value) for key, value in rows.items()):

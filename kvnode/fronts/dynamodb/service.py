@@ -20,7 +20,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.memory import MemoryPool
 from kvnode.core.state.outbox import Turn
 from kvnode.core.tasks.api import CoreApi
-from kvnode.core.tasks.scheduler import Tasks
+from kvnode.core.tasks.scheduler import Tasks, serving
 from kvnode.fronts.dynamodb import parameters as p
 from kvnode.fronts.dynamodb.capacity import ItemThrottle
 from kvnode.fronts.dynamodb.catalog import Catalog, Invocation
@@ -178,7 +178,8 @@ class TableService:
             raise
         if operation.role is WRITE:
             self._writing.add((client, request.rid))
-        return self._core.start(coroutine, partial(self._answer, client, request.rid))
+        answer = partial(self._answer, client, request.rid)
+        return self._core.start(coroutine, serving(client, request.rid), answer)
 
     def _release(self, holder: tuple[ClientId, int]) -> None:
         self._writing.discard(holder)

@@ -92,9 +92,9 @@ class PortClient:
     """One connection."""
 
     __slots__ = (
-        "backlog", "barred", "closes", "desk", "ended", "events", "heard_at", "input_bytes", "moved_at",
-        "name", "out", "overdue_bytes", "paused", "peer", "port", "progress_at", "queue", "since",
-        "socket", "throttled", "unread_ms", "usage", "withheld",
+        "backlog", "barred", "closes", "desk", "early_bytes", "ended", "events", "heard_at", "input_bytes",
+        "moved_at", "name", "out", "overdue_bytes", "paused", "peer", "port", "progress_at", "queue",
+        "since", "socket", "throttled", "unread_ms", "usage", "withheld",
     )  # fmt: skip
 
     def __init__(
@@ -136,6 +136,8 @@ class PortClient:
         """How long the pieces of its unfinished command have waited to be read."""
         self.overdue_bytes = 0
         """So many further bytes may stand between overdue input and the client's close."""
+        self.early_bytes = 0
+        """After a stall: how many of the bytes that waited in its socket are not read yet."""
         self.withheld = False
         """Whether its replies and commands wait until it has stopped sending: for a barrier
         (`common/barrier.py`), or while it is read ahead (`overdue.py`)."""

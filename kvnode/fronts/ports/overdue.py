@@ -14,6 +14,10 @@ pipeline is not overdue while its commands are answered. After a gap in that pro
 
 After a stall of `Desk.wait_ms_max`, a connection with input is abandoned even without a close.
 
+A connection that has input at the end of a stall is *interrupted*, until that input is answered. Before each
+step of its writes the core asks for its `presence`, and so finds a close that comes later, too
+(`core/state/abandoned.py`).
+
 A close waits in the client's kernel behind the bytes for which this node's socket has no room. Reading ahead
 finds it. That ends early if unread bytes take too much memory, and the close is then looked for before each step.
 """
@@ -23,6 +27,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kvnode import config
+from kvnode.core.metering.instruments import Presence
 from kvnode.fronts.ports.clients import PortClient
 from kvnode.fronts.ports.sockets import Sockets
 from kvnode.protocol.types import Millis
@@ -36,6 +41,38 @@ class OverdueInput:
         self._read_ahead = read_ahead
         self.abandoned = 0
         """Connections since the boot."""
+        self.interrupted: dict[PortClient, Millis] = {}
+        """Connection -> when it ceases to be interrupted, even if it is never idle."""
+
+    def on_stall(self, client: PortClient, now: Millis, stalled_ms: Millis) -> None:
+        """Nobody has looked at a connection for so long."""
+        if self._has_input(client):
+            self.interrupted[client] = now + config.ABANDONED_WRITE_MS
+            client.early_bytes = self._sockets.unread_bytes(client)
+        self.on_overdue(client, stalled_ms)
+
+    def on_input(self, client: PortClient, size: int) -> None:
+        """So many bytes of an interrupted connection are about to be parsed."""
+        if client.early_bytes <= 0 and not _has_work(client):
+            del self.interrupted[client]
+        client.early_bytes -= size
+
+    def forget_interrupted(self, now: Millis) -> None:
+        """Forget the connections that have nothing left from before their stall."""
+        for client, until in list(self.interrupted.items()):
+            is_over = now >= until and not client.desk.has_interrupted_writes
+            if is_over or not (client.early_bytes > 0 or _has_work(client)):
+                del self.interrupted[client]
+
+    def presence(self, client: PortClient, rid: int) -> Presence:
+        """Whether a client still waits for a request, by a look at its socket."""
+        if client not in self.interrupted:
+            return Presence.WAITING
+        if self.has_left(client):
+            self._abandon(client)
+        if client.desk.abandoned or rid in client.desk.ended_writes:
+            return Presence.GONE
+        return Presence.UNKNOWN if client.overdue_bytes and client.withheld else Presence.WAITING
 
     def on_progress(self, client: PortClient, now: Millis) -> None:
         """Something is about to go on for a connection that had work."""
@@ -71,10 +108,7 @@ class OverdueInput:
             client.overdue_bytes = 0
 
     def _has_input(self, client: PortClient) -> bool:
-        connection = client.desk.connection
-        return not connection.idle or bool(
-            client.backlog or connection.unfinished_bytes or self._sockets.unread_bytes(client)
-        )
+        return _has_work(client) or bool(self._sockets.unread_bytes(client))
 
     def has_left(self, client: PortClient) -> bool:
         """Whether a client is seen to have closed its side."""
@@ -84,3 +118,9 @@ class OverdueInput:
         self.abandoned += not client.desk.abandoned
         client.desk.abandoned = True
         client.overdue_bytes = 0
+
+
+def _has_work(client: PortClient) -> bool:
+    """Whether anything that was read from a connection is not answered yet."""
+    connection = client.desk.connection
+    return not connection.idle or bool(client.backlog or connection.unfinished_bytes)

@@ -21,6 +21,8 @@ from typing import Any
 
 from kvnode import config
 from kvnode.core.metering.counts import DOOR_PREFIX, ClientUsage, PortCounts
+from kvnode.core.metering.instruments import Presence
+from kvnode.core.state.abandoned import AbandonedWrites
 from kvnode.core.state.local import Local
 from kvnode.core.state.memory import MemoryBudget
 from kvnode.fronts.common.connection import Visitor
@@ -55,7 +57,7 @@ class Ports:
     """All ports of one node, and their connections."""
 
     __slots__ = (
-        "_asked", "_chunks", "_counted_at", "_crowded", "_dismissed", "_failed_accepts", "_inputs",
+        "_abandoned", "_asked", "_chunks", "_counted_at", "_crowded", "_dismissed", "_failed_accepts", "_inputs",
         "_listened_at", "_lone", "_lone_messages", "_memory", "_now", "_number", "_overdue",
         "_read_ahead_room", "_recovers_until", "_resting", "_resumed", "_rid", "_rng", "_selected",
         "_selected_at", "_shares_from", "_sockets", "_stopping", "_tell", "_unaccepted", "_unread",
@@ -130,6 +132,7 @@ class Ports:
         """While `kept_bytes` are more, nothing is read ahead."""
         self._recovers_until: Millis = 0
         """After a stall: until when only `PIPELINE_BYTES_MAX` limits that."""
+        self._abandoned: AbandonedWrites | None = None
         self._memory: MemoryBudget | None = None
         self._inputs: InputMemory | None = None
 
@@ -138,6 +141,7 @@ class Ports:
         local.requests.doors = self.counts
         self.paged_keys = local.paged_keys.hinted
         self.largest_pair_bytes = lambda: local.caches.largest_pair_bytes
+        self._abandoned = local.abandoned
         self._memory = local.memory
         self._inputs = InputMemory(local.memory, self._sockets, self._resume_soon)
         self._read_ahead_room = min(local.memory.limit // 4, config.PIPELINE_BYTES_MAX)
@@ -229,6 +233,20 @@ class Ports:
         client = self.sender(name, rid)
         return client is None or self._overdue.has_left(client)
 
+    def presence(self, name: bytes, rid: int) -> Presence:
+        """After a stall: whether the client of a request that is not answered yet still waits for it."""
+        client = self.sender(name, rid)
+        if client is None or client.name not in self.clients:
+            return Presence.GONE
+        return self._overdue.presence(client, rid)
+
+    def on_stall(self, now: Millis, *, ends_writes: bool = False) -> None:
+        """The node has stood still until now. ends_writes: for longer than any write may wait."""
+        if now - self._listened_at >= config.FRONT_TIMEOUT_MS:
+            self._after_stall(now)
+        for client in self._overdue.interrupted:
+            client.desk.on_stall(ends_writes=ends_writes)
+
     def stop(self) -> None:
         """The node stops: accept no connection or command, and close each one after its last reply."""
         self._stopping = True
@@ -288,6 +306,11 @@ class Ports:
             for port in self.ports.values():
                 port.count(passed)
             self._close_departed_waiters()
+            if self._abandoned is not None and self._abandoned.applies:
+                self._overdue.forget_interrupted(now)
+                self._abandoned.applies = now < self._recovers_until or bool(
+                    self._overdue.interrupted
+                )
 
     def _close_dismissed(self, now: Millis) -> None:
         """A flush is not waited for: to end its connection is the operator's way to abort it."""
@@ -302,6 +325,8 @@ class Ports:
         if since < 0:
             return  # its first turn
         self._recovers_until = now + config.ABANDONED_WRITE_MS
+        if self._abandoned is not None:
+            self._abandoned.applies = True
         asked, self._asked = self._asked, []
         for name, messages in reversed(asked):
             if (client := self.clients.get(name)) is None:
@@ -312,7 +337,7 @@ class Ports:
         self._withheld = dict.fromkeys(self._withheld, 0)
         for client in self.clients.values():
             client.progress_at = now
-            self._overdue.on_overdue(client, now - since)
+            self._overdue.on_stall(client, now, now - since)
         for port in () if self._stopping else self.ports.values():
             self._unaccepted.setdefault(port, since)
 
@@ -509,7 +534,7 @@ class Ports:
         port.accepted += 1
         self._select(client, IN)
         if (waited_ms := now - self._unaccepted.get(port, now)) >= config.FRONT_TIMEOUT_MS:
-            self._overdue.on_overdue(client, waited_ms)
+            self._overdue.on_stall(client, now, waited_ms)
 
     def _take_in(
         self, client: PortClient, data: bytes, now: Millis, wall: WallMillis
@@ -522,6 +547,8 @@ class Ports:
         client.heard_at = now
         if self._stopping and data:
             return []  # read all the same, for a client that reads only after it has written
+        if client in self._overdue.interrupted:
+            self._overdue.on_input(client, len(data))
         busy = client.out or client.backlog or client.withheld or connection.lone
         if client.overdue_bytes or client.desk.abandoned:
             client.overdue_bytes = max(client.overdue_bytes - len(data), 0)
@@ -838,6 +865,7 @@ class Ports:
             self._inputs.release(client)
         self._withheld.pop(client, None)
         client.backlog.clear()
+        self._overdue.interrupted.pop(client, None)
         self._select(client, 0)
         self._unwatched.pop(client, None)
         return True

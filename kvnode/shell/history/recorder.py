@@ -165,6 +165,11 @@ class Recorder(Instruments):
         sync_ms = max(overlap_ms(timer.recent, began, ended) for timer in self._syncs)
         return TimeSpent(max(paused_ms, wait_ms), cpu_ms, sync_ms)
 
+    def worked_ms(self, began: Millis, ended: Millis) -> Millis:
+        """For how long the loop has computed in this time. On a busy machine it also waits to compute."""
+        self._process.check()
+        return sum(self._process.loop_times(began, ended))
+
     def pauses(self) -> tuple[ProcessPause, ...]:
         """The last pauses, in wall time."""
         offset = self._local.cluster_wall - self._local.now

@@ -22,6 +22,7 @@ from kvnode.sim.workloads.sentinels import SentinelClients
 from kvnode.sim.workloads.shared.checker import SharedChecker
 from kvnode.sim.workloads.shared.clients import SharedClients
 from kvnode.sim.workloads.sizes import SizeClients
+from kvnode.sim.workloads.stalls import StalledClients
 from kvnode.sim.workloads.tables import TableClients
 from kvnode.sim.workloads.timeouts import TimeoutClients
 from kvnode.sim.workloads.transactions import TransactionClients
@@ -49,6 +50,7 @@ WORKLOADS: tuple[type[Workload], ...] = (
     SizeClients,
     Crowd,
     ConnectionClients,
+    StalledClients,
     EarlyClients,
     BackupOperator,
     RestoreOperator,

@@ -16,7 +16,7 @@ from typing import TypeVar
 from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.content import OK
 from kvnode.core.liveness.naming import Naming
-from kvnode.core.metering.instruments import ClientDirectory
+from kvnode.core.metering.instruments import ClientDirectory, Presence
 from kvnode.core.state.local import Local
 from kvnode.fronts.common.asking import Ask
 from kvnode.fronts.common.connection import Connection
@@ -54,6 +54,13 @@ class PortDirectory(ClientDirectory):
 
     def has_left(self, client: Address, rid: int) -> bool:
         return isinstance(client, bytes) and self._ports.has_left(client, rid)
+
+    def on_stall(self, now: Millis, *, ends_writes: bool) -> None:
+        self._ports.on_stall(now, ends_writes=ends_writes)
+
+    def presence(self, client: Address, rid: int) -> Presence:
+        assert isinstance(client, bytes)
+        return self._ports.presence(client, rid)
 
     def collect(self) -> None:
         self._ports.collect()

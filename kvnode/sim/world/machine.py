@@ -15,6 +15,7 @@ from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.driver import Driver
 from kvnode.core.liveness.naming import Naming
+from kvnode.core.metering.instruments import Instruments
 from kvnode.core.node import Node
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Sends, Turn
@@ -27,7 +28,7 @@ from kvnode.protocol.codec import MEMBER_PROTOCOL, NODE, OLDEST_PROTOCOL, Decode
 from kvnode.protocol.messages import CONTROL, Get, Message, NodeReport, Put
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.transactions import ForwardTransaction
-from kvnode.protocol.types import Address, ClientId, NodeId
+from kvnode.protocol.types import Address, ClientId, Millis, NodeId
 from kvnode.sim.world.clock import SkewedClock, Tenths, derive, millis, tenths
 from kvnode.sim.world.debts import Debts
 from kvnode.sim.world.disk import SimDisk
@@ -68,6 +69,16 @@ class Surroundings(NamedTuple):
     """Each is shown what a node sends to another."""
 
 
+class TurnMeter(Instruments):
+    """Tells a node how much of a gap between two turns was the first one's work."""
+
+    def __init__(self, busy_until: Callable[[], Tenths]) -> None:
+        self._busy_until = busy_until
+
+    def worked_ms(self, began: Millis, ended: Millis) -> Millis:
+        return max(0, min(millis(self._busy_until()), ended) - began)
+
+
 class SimNode:
     """A machine that can crash, restart and stand still."""
 
@@ -84,6 +95,9 @@ class SimNode:
         self.boot = 0
         self.up = False
         self.paused = False
+        self.pauses: list[tuple[Millis, Millis]] = []
+        """When each pause began and ended, after which it went on."""
+        self._paused_at: Millis = 0
         self.why_down = ""
         self.clean_stops = 0
         self.earlier_counters: Counter[str] = Counter()
@@ -144,6 +158,7 @@ class SimNode:
             functions=FUNCTIONS,
             generation=self._first_ring.generation(self.name),
         )
+        self.local.activity.instruments = TurnMeter(lambda: self._busy_until)
         if around.upgrading:
             self.local.protocol = rng.randint(OLDEST_PROTOCOL, MEMBER_PROTOCOL)
         self.node = Node(
@@ -233,12 +248,14 @@ class SimNode:
         assert self.up
         self._around.trace.note("pause", self.name)
         self.paused = True
+        self._paused_at = millis(self._timeline.now)
 
     def resume(self) -> None:
         """Go on, with whatever has piled up."""
         assert self.paused
         self._around.trace.note("resume", self.name)
         self.paused = False
+        self.pauses.append((self._paused_at, millis(self._timeline.now)))
         self._debts.excuse(self._timeline.now)
         self._turn_at = 0
         self.wake()

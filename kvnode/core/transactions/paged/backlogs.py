@@ -10,7 +10,7 @@ from bisect import bisect_right
 
 from kvnode import config
 from kvnode.core.state.local import Local
-from kvnode.core.tasks.scheduler import Coroutine, Tasks
+from kvnode.core.tasks.scheduler import NOBODY, Coroutine, Tasks
 from kvnode.core.transactions.evaluator import Batch, Evaluator
 from kvnode.core.transactions.paged.pagedreads import PagedReads
 from kvnode.protocol.queues import READ_QUEUE, groups_in
@@ -47,7 +47,7 @@ class StreamBacklogs:
         self._local.outbox.soon(self._start, (keys[first:] + keys[:first])[: config.SAMPLE_QUEUES])
 
     def _start(self, keys: list[bytes]) -> None:
-        self._tasks.start(self._read_all(keys), of_transaction=False)
+        self._tasks.start(self._read_all(keys), NOBODY, of_transaction=False)
 
     def _read_all(self, keys: list[bytes]) -> Coroutine[None]:
         try:

@@ -25,7 +25,7 @@ from kvnode.core.state.budget import Background
 from kvnode.core.state.local import Local
 from kvnode.core.state.members import Inquiry, Wait
 from kvnode.core.state.spans import TOMBSTONES, SpanPage, read_span
-from kvnode.core.tasks.scheduler import Coroutine, Future, Tasks
+from kvnode.core.tasks.scheduler import NOBODY, Coroutine, Future, Tasks
 from kvnode.core.transactions.copies import Copies
 from kvnode.core.transactions.locking import reply_of
 from kvnode.core.values.order import KeySpan, span_after
@@ -83,7 +83,7 @@ class PageCollector:
         if local.outbox.any_registers and self._first_id(ALL_PAGES):
             local.paged_keys.note_stored()
             self._running = True
-            self._tasks.start(self._pass(), of_transaction=False)
+            self._tasks.start(self._pass(), NOBODY, of_transaction=False)
 
     def _first_id(self, span: KeySpan) -> bytes:
         try:
