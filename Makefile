@@ -215,6 +215,10 @@ test-kills: setup
 	KILL_ROUNDS=300 $(BIN)/pytest tests/live/test_kill_rounds.py -s --timeout 3600
 	ACCOUNT_KILLS=100 $(BIN)/pytest tests/live/test_accounts.py -s
 
+# Thirty pauses (or FOR=COUNT) of the named node under pipelines, and as many under scripts: six minutes.
+test-pauses: setup
+	TEST_ALL=1 PAUSES=$(or $(FOR),30) $(BIN)/pytest tests/live/test_pauses.py --timeout 3600
+
 # Fifty clean stops (or FOR=COUNT) of real nodes under workers of all protocols.
 test-stops: setup
 	CLEAN_STOPS=$(or $(FOR),50) $(BIN)/pytest tests/live/test_clean_stops.py -s --timeout 3600

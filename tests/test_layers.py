@@ -41,6 +41,8 @@ FOR_PROTOCOLS = tuple(
         "notifications",
         "values",
         "metering.counts",
+        "metering.instruments",
+        "state.abandoned",
         "state.local",
         "state.demand",
         "state.dispatch",

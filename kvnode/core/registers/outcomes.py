@@ -42,11 +42,11 @@ class Redirected(Struct, frozen=True, gc=False):
     """The key has mode `eventual`, and the write goes on in that mode."""
 
 
-class GivenUp(Struct, frozen=True, gc=False):
+class Abandoned(Struct, frozen=True, gc=False):
     """No write of the round was made, because a client may have given up (`state/abandoned.py`)."""
 
 
-RoundOutcome: TypeAlias = Succeeded | ConditionFailed | Blocked | Redirected | GivenUp
+RoundOutcome: TypeAlias = Succeeded | ConditionFailed | Blocked | Redirected | Abandoned
 
 OWN_VERSION = Succeeded(own_version=True)
 NO_VERSION = Succeeded(own_version=False)

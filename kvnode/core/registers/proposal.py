@@ -28,9 +28,9 @@ from kvnode.core.registers.nextversion import next_version
 from kvnode.core.registers.outcomes import (
     NO_VERSION,
     OWN_VERSION,
+    Abandoned,
     Blocked,
     ConditionFailed,
-    GivenUp,
     Redirected,
 )
 from kvnode.core.registers.round import Round
@@ -79,7 +79,7 @@ def proposal_for(local: Local, one: Round, current: Record) -> Record | Failure:
         if not first and _predates_restore(local, one, ask):
             return causes.RESTORED_MEANWHILE()
     if local.abandoned.applies and _is_forbidden(local, one):
-        one.outcome = GivenUp()
+        one.outcome = Abandoned()
         return (current or (MISSING,)) if one.maybe_applied else causes.GIVEN_UP()
     if one.newest and meets_eventual_key(one, current):
         one.outcome = Redirected()

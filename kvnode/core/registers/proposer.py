@@ -50,8 +50,8 @@ from kvnode.core.registers.intents import blocks, intent_of
 from kvnode.core.registers.lanes import Lanes
 from kvnode.core.registers.onetrip import ONE_TRIP_PROTOCOL, OneTripWrites
 from kvnode.core.registers.outcomes import (
+    Abandoned,
     Blocked,
-    GivenUp,
     Redirected,
     Succeeded,
 )
@@ -371,7 +371,7 @@ class Proposer:
             return self._redirect(one)
         proposal = self._proposal(one, current)
         if not isinstance(proposal, tuple):
-            is_given_up = isinstance(one.outcome, GivenUp)
+            is_given_up = isinstance(one.outcome, Abandoned)
             return self._give_up(one) if is_given_up else self.fail(one, proposal)
         if not proposal:
             return self._written([one])
@@ -430,7 +430,7 @@ class Proposer:
                 self._wait(one, outcome.intent, one.ballot)
             elif isinstance(outcome, Redirected):
                 self._redirect(one)
-            elif isinstance(outcome, GivenUp):
+            elif isinstance(outcome, Abandoned):
                 self._give_up(one)
             else:
                 one.maybe_applied = False  # the old value was chosen, over anything of ours

@@ -15,8 +15,8 @@ and `tests/sim/requests/test_stalled.py` fails for a new such place. The ports l
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from typing import TypeAlias
+from collections.abc import Callable, Iterable, Mapping
+from typing import Protocol, TypeAlias
 
 from kvnode import config
 from kvnode.core.metering.activity import Activity
@@ -33,18 +33,24 @@ SETTLING = ENDINGS - {COMMIT}
 """The writes that only end or keep a transaction's intents."""
 
 
+class Serving(Protocol):
+    """A task (`tasks/scheduler.py`)."""
+
+    serves: Callable[[], Requests]
+
+
 class AbandonedWrites:
     """The rule, and the stalls of one node."""
 
-    __slots__ = ("_activity", "_me", "applies", "resumed_at", "served_by", "stood_still_ms")
+    __slots__ = ("_activity", "_me", "applies", "resumed_at", "senders", "stood_still_ms")
 
     def __init__(self, me: NodeId, activity: Activity) -> None:
         self._me = me
         self._activity = activity
         self.applies = False
         """Whether any request from before a stall may be left. The ports set it. Test it first."""
-        self.served_by: Callable[[int], Requests] = lambda _: ()
-        """The requests on whose behalf a task has sent the one with this id. The scheduler sets it."""
+        self.senders: Mapping[int, Serving] = {}
+        """The id of an unanswered request of this node -> its task. The scheduler keeps it."""
         self.resumed_at: Millis = 0
         """When the last stall ended."""
         self.stood_still_ms: Millis = 0
@@ -61,8 +67,8 @@ class AbandonedWrites:
         """Whether the clients of these requests still wait. The worst among them counts."""
         worst = Presence.WAITING
         for sender, rid in requests:
-            if sender == self._me:
-                worst = max(worst, self.presence(self.served_by(rid)))
+            if sender == self._me and rid in self.senders:
+                worst = max(worst, self.presence(self.senders[rid].serves()))
             elif isinstance(sender, bytes) and sender.startswith(DOOR_PREFIX):
                 worst = max(worst, self._activity.directory.presence(sender, rid))
         return worst

@@ -97,16 +97,13 @@ class Tasks:
         """Requests for the Lua process, until the shell takes them."""
         self.serves = NOBODY
         """That of the task that runs at this moment."""
-        local.abandoned.served_by = self._served_by
+        local.abandoned.senders = self._asked
 
     def start(
         self, steps: Coroutine[object], serves: Serves, *, of_transaction: bool = True
     ) -> None:
         """Run a task until it has to wait."""
         self._advance(Task(steps, serves, of_transaction), None)
-
-    def _served_by(self, rid: int) -> Requests:
-        return self._asked[rid].serves() if rid in self._asked else ()
 
     def sleep(self, ms: Millis) -> Future:
         """A future that is done after this time; in the next turn for none."""

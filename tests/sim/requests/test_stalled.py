@@ -20,7 +20,7 @@ from kvnode.sim.judge.redis import MAYBE_DONE, ErrorReply
 from kvnode.sim.workloads.stalls import NEW, OLD, STALL_MS, WRITES
 from tests.harness.sim.doors import ask, started
 
-LARGE_PAIRS = Settings(max_pair_bytes=1 << 20)
+LARGE_PAIRS = Settings(max_pair_bytes=config.PAIR_BYTES_CEILING)
 LIMITS = pytest.mark.parametrize("settings", [Settings(), LARGE_PAIRS], ids=["10KB", "1MB"])
 
 

@@ -10,6 +10,7 @@ for that. Otherwise its get or scan fails: it would take the text for the value.
 from __future__ import annotations
 
 from collections import deque
+from functools import partial
 from typing import Any
 
 from msgspec.structs import replace
@@ -23,7 +24,7 @@ from kvnode.core.functions.stored import content_of
 from kvnode.core.metering.counts import DOOR_PREFIX
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Sends
-from kvnode.core.tasks.scheduler import Coroutine, Tasks
+from kvnode.core.tasks.scheduler import NOBODY, Coroutine, Tasks
 from kvnode.core.transactions.copies import STALE_HEAD
 from kvnode.core.transactions.evaluator import Batch, Evaluator, MoreKeys, failure_of
 from kvnode.protocol import causes
@@ -106,7 +107,7 @@ class WholeValues:
             if not sends[to]:
                 del sends[to]
             if not self.waiting:
-                self._local.outbox.soon(self._tasks.start, self._work())
+                self._local.outbox.soon(partial(self._tasks.start, serves=NOBODY), self._work())
             detail = self._details.pop((to, reply.rid), WHOLE)
             self.waiting.append((to, reply, self._local.now + config.BALLOT_LIFE_MS, detail))
 
