@@ -158,7 +158,7 @@ class OpenPrepares:
         """Those of these keys that are `locked`, and for which a round of any node waits."""
         if not (self.yielding or self._rounds):
             return []
-        waiting = self.yielding, *self._rounds.values()
+        waiting: list[Container[bytes]] = [self.yielding, *self._rounds.values()]
         return [key for key in keys if key in locked and any(key in each for each in waiting)]
 
     def on_want(self, sender: NodeId, want: WantRegister) -> None:

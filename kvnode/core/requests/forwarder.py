@@ -292,11 +292,20 @@ class Forwarder:
         failed = replace(failed, rid=put.rid, maybe_applied=failed.maybe_applied and put.retry)
         self._local.outbox.send(request.client, failed)
 
+    def _note_late(self, owner: NodeId, request: Forwarded) -> None:
+        """Rank an owner as slow, unless the request has probably waited there for a transaction's lock.
+
+        A slow node is not chosen as a leader, and nodes with different leaders compete for the locks.
+        """
+        local = self._local
+        if request.ask.key not in local.contention.keys:
+            local.peers.ranking.overtaken(owner, local.now)
+
     def _on_race_won(self, request: Forwarded, winner: int) -> None:
         local = self._local
         overtaken = [owner for rid, owner in request.attempts.items() if rid < winner]
         for owner in overtaken:
-            local.peers.ranking.overtaken(owner, local.now)
+            self._note_late(owner, request)
         if not overtaken:
             self._delays[type(request.ask)].in_vain(local.now)
         self._close(request)
@@ -409,7 +418,7 @@ class Forwarder:
                 self._expire(request, now)
             elif not safe_to_retry(request.ask):
                 if now >= request.sent + config.READ_BATCH_MS:  # the next ones try another owner
-                    self._local.peers.ranking.overtaken(request.tried[-1], now)
+                    self._note_late(request.tried[-1], request)
             elif now < request.deadline and not request.stale:
                 self._hedge(request, now)
 

@@ -105,3 +105,13 @@ def test_a_series_soon_replaces_its_records_again(layout, place):
 
     assert series.counters["records_replaced"] - replaced >= len(series.replies) - done - 1 > 5
     assert not series.counters["transactions_unfinished"]
+
+
+def test_owners_at_which_reads_wait_for_a_series_do_not_count_as_slow():
+    series = Series("record at an owner", clients=1)
+    node = series.node("no owner")
+    for _ in range(4):
+        assert increment(series, node)
+        for _ in range(4):
+            assert isinstance(ask(series.world, node, f"GET {series.first}"), bytes)
+        assert not series.world.node(node).local.peers.ranking.slow
