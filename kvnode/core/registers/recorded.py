@@ -300,7 +300,9 @@ class RecordCommit(CommitAttempt):
             self._commits.staging.last = NO_BALLOT  # the next commit would replace the write id
             return False
         self._reserved.remove(first)
-        release_until = self._deadline + config.FRONT_TIMEOUT_MS
+        # Owners refuse a step whose deadline lies beyond the life of a ballot.
+        life_left_ms = config.BALLOT_LIFE_MS - config.FRONT_TIMEOUT_MS
+        release_until = self._deadline + min(config.FRONT_TIMEOUT_MS, life_left_ms)
         self._releases.begin(record, groups, release_until, in_series=self._in_series)
         return True
 
