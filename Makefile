@@ -257,6 +257,14 @@ test-calm: setup
 	$(BIN)/python -m bench.calm $(FOR)
 	KVSIM_TURNS=100 $(PYTEST) -n 2 tests/sim/requests/test_replacing.py -k turns
 
+# 300 hostile seeds with series of transactions on few keys (or FOR="COUNT FIRST JOBS"): under three seconds each.
+test-dense: setup
+	$(BIN)/python -m bench.dense $(FOR)
+
+# 100 such seeds without faults, in which no client may be refused or wait for a second.
+test-dense-calm: setup
+	$(BIN)/python -m bench.dense --calm $(FOR)
+
 # 1,000 hostile seeds of DynamoDB clients (or FOR=FIRST..LAST): a second each.
 test-tables: setup
 	$(BIN)/kvctl simulate --clients dynamodb --profile hostile --nodes 4 --seconds 2 --rate 14 --seed $(or $(FOR),1..1000)

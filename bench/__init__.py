@@ -14,5 +14,5 @@
     faults/      clients beside a slow, dead or distant node
     large/       benchmarks with gigabytes of data
 
-Long test campaigns also live here: `seeds.py`, `mixed.py`, `calm.py`, `storm.py` and `strong_load.py`.
+Long test campaigns also live here: `seeds.py`, `mixed.py`, `calm.py`, `dense.py`, `storm.py` and `strong_load.py`.
 """

@@ -43,6 +43,7 @@ EAGER_HEDGES = {
 HOT_REQUESTS, SLOW_LINK_EACH_MS = 40, 80
 
 RECORD_COMMITS = "commits by a record"
+REPLACED_RECORDS, SHARED_COMMITS = "replaced records", "shared commits"
 ALWAYS_POSSIBLE = (
     *(f"idle for {unit}" for unit in IDLE_MS),
     "clients that left",
@@ -209,7 +210,9 @@ def happened(world: World, case: Case) -> dict[str, int]:
         counts["commits in one round"] += counters["transactions_in_one_round"]
         counts[RECORD_COMMITS] += counters["transactions_by_record"]
         counts["records settled by rounds"] += counters["records_settled"]
-        counts["shared commits"] += counters["shared_commits"] + counters["shared_commits_split"]
+        counts[REPLACED_RECORDS] += counters["records_replaced"]
+        counts[SHARED_COMMITS] += counters["shared_commits"]
+        counts["shared commits that were split"] += counters["shared_commits_split"]
         counts["staged intents confirmed"] += counters["transactions_confirmed"]
         counts["staged intents settled"] += counters["transactions_unfinished"]
         counts["waits for memory"] += machine.local.memory.waits

@@ -19,6 +19,7 @@ from kvnode.sim.workloads.native import NativeWorkload, RegisterWorkload
 from kvnode.sim.workloads.nemesis import Nemesis, TurnChecker
 from kvnode.sim.workloads.redis import RedisClients
 from kvnode.sim.workloads.sentinels import SentinelClients
+from kvnode.sim.workloads.series import SeriesClients
 from kvnode.sim.workloads.shared.checker import SharedChecker
 from kvnode.sim.workloads.shared.clients import SharedClients
 from kvnode.sim.workloads.sizes import SizeClients
@@ -30,6 +31,7 @@ from kvnode.sim.workloads.watcher import WatchClients
 
 WORKLOADS: tuple[type[Workload], ...] = (
     SharedClients,
+    SeriesClients,
     TableClients,
     GroupClients,
     SharedChecker,

@@ -7,7 +7,8 @@ Never: loses bytes of a wire that is not reset, or limits them: buffers belong t
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from random import Random
 from typing import Any
 
@@ -54,6 +55,7 @@ class GuestWire:
         self._unread = bytearray()
         self._is_ending = False
         """Whether the node's end of the stream is on its way, or waits behind `_unread`."""
+        self._corked: bytearray | None = None
         self.on_message: Callable[[list[bytes] | ErrorReply], None] | None = None
         """Of a subscriber: gets each message, and `NO_REPLY` when the connection ends."""
         self._timeline = timeline
@@ -74,10 +76,20 @@ class GuestWire:
         assert self.open
         self._waiting += [then] * len(commands)
         data = b"".join(map(self._encode, commands))
-        if whole:
+        if self._corked is not None:
+            self._corked += data
+        elif whole:
             self._carry(self._arrive, data)
         else:
             self.write(data)
+
+    @contextmanager
+    def corked(self) -> Iterator[None]:
+        """All commands that are sent meanwhile arrive together."""
+        self._corked = bytearray()
+        yield
+        self._carry(self._arrive, bytes(self._corked))
+        self._corked = None
 
     def expect(self, commands: Sequence[Words], then: Callable[[Told], None]) -> list[bytes]:
         """Expect the replies to commands as `send` does, and return their bytes, for `write`."""

@@ -144,6 +144,29 @@ class GroupPlan:
         for _ in range(6):
             self._on_one_key(rng.randrange(lasts_ms), Act.MEMCACHED)
 
+    def beside_series(self, begins: int, lasts_ms: int, *, is_steady: bool) -> None:
+        """Plan what other clients do to a group while it has series of transactions (`series.py`).
+
+        Any request may break a series up, and so let a starving write in. In a steady group one
+        write of the smallest key therefore stays alone until the series have nearly ended.
+        """
+        rng = self._rng
+        self._plain_write(begins + rng.randrange(lasts_ms // 12, lasts_ms // 6), min(self._keys))
+        others = range(begins + (lasts_ms * 7 // 8 if is_steady else 0), begins + lasts_ms)
+        for _ in range(rng.randrange(3)):
+            self._plain_write(rng.choice(others), rng.choice(self._keys))
+        for _ in range(rng.choice((0, 2, 8))):
+            self._strong_request(rng.choice(others))
+        for act, one_in in ((Act.BACKUP, 2), (Act.FLUSH, 4), (Act.FILL, 8)):
+            if not rng.randrange(one_in):
+                self._disturb(rng.choice(others), act)
+
+    def _plain_write(self, at_ms: int, key: bytes) -> None:
+        if self._rng.randrange(3):
+            self._native(at_ms, self._rng.choice((b"SET", b"SET", b"DEL")), key, mode="strong")
+        else:
+            self.add(at_ms, Act.PACKET, (b"APPEND", key, next(self._items)))
+
     def visit(self, node: str) -> list[PlannedOp]:
         """A request of each protocol, for this node."""
         self.ops = []
