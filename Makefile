@@ -257,7 +257,7 @@ test-calm: setup
 	$(BIN)/python -m bench.calm $(FOR)
 	KVSIM_TURNS=100 $(PYTEST) -n 2 tests/sim/requests/test_replacing.py -k turns
 
-# 300 hostile seeds with series of transactions on few keys (or FOR="COUNT FIRST JOBS"): under three seconds each.
+# 300 hostile seeds with series of transactions on few keys (or FOR="COUNT FIRST JOBS"): about three seconds each.
 test-dense: setup
 	$(BIN)/python -m bench.dense $(FOR)
 

@@ -78,7 +78,9 @@ def test_seeds_draw_every_two_workloads_together() -> None:
     together = {pair for names in drawn for pair in combinations(names, 2)}
 
     # The claims about the Sentinel port need runs of 40 s, which `make test-naming` has.
-    assert together == set(combinations([name for name in CHANCES if name != "sentinel"], 2))
+    # Series thin out the faults of their runs, and have `make test-dense`.
+    apart = "sentinel", "series"
+    assert together == set(combinations([name for name in CHANCES if name not in apart], 2))
     assert all(len(names) < len(CHANCES) for names in drawn)
 
 
