@@ -67,6 +67,10 @@ test-all: setup  ## run every case and more seeds: one to two hours
 test-share: setup
 	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -p tests.harness.share --timeout 600 -rfEp --share=$(or $(FOR),$$(git rev-parse HEAD))
 
+# Every demo on real nodes, in the console without the time for reading, and as text: half an hour.
+test-demos: setup
+	TEST_ALL=1 $(PYTEST) --dist load --maxschedchunk 1 -n $(WORKERS) -rfs tests/live/test_demos.py $(ARGS)
+
 # Every lab of `kvctl learn` on real nodes: about two minutes.
 test-labs: setup
 	TEST_ALL=1 $(PYTEST) --dist load --maxschedchunk 1 -n 4 tests/live/test_labs.py
@@ -322,6 +326,7 @@ fuzz: setup  ## feed random input to the parsers and to real nodes
 	HYPOTHESIS_PROFILE=fuzz $(BIN)/pytest --timeout 900 tests/kvctl/render/test_presentation.py
 	HYPOTHESIS_PROFILE=fuzz $(BIN)/pytest --timeout 900 tests/protocol/test_event_types.py
 	HISTORY_SEEDS=3000 $(BIN)/pytest tests/shell/test_history.py -k random_damage
+	CAPTION_CASES=20000 $(BIN)/pytest tests/kvctl/cli/test_scenario_files.py -k whatever
 	RDB_SEEDS=300 $(BIN)/pytest tests/fronts/test_rdb.py
 	PAGED_SEEDS=60 $(BIN)/pytest tests/fronts/test_paged.py tests/sim/registers/test_elements.py
 	$(BIN)/python -m tests.harness.fronts.logins

@@ -130,8 +130,9 @@ def main() -> None:
         finally:
             kvctl("down")
     with terminal("demo quorum --dashboard"):
-        see(r":\d\d demo .*demo", "q")
-        see(r"(\d+) of \1 claims held")
+        see(r"space Pause")
+        see(r"✓ checked: all three owners", "q")
+        see(r"was not played to its end")
 
 
 if __name__ == "__main__":

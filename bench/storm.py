@@ -21,7 +21,7 @@ from kvctl.scenarios.running import run_live
 from kvnode.sim.cases.breaker import FAULTS
 from kvnode.sim.cases.case import Case, Load, PlannedFault, PlannedOp, plan
 from kvnode.sim.cases.report import CaseReport
-from kvnode.sim.world.clock import START, derive
+from kvnode.sim.world.clock import START, derive, tenths
 
 ROUNDS = int(os.environ.get("STORM_ROUNDS", "100"))
 SEED = int(os.environ.get("STORM_SEED", str(SystemRandom().getrandbits(32))))
@@ -104,7 +104,13 @@ def storm() -> None:
     # what is recorded stays: looking through it again and again would stall the clients
     gc.disable()
     with temporary_cluster(NODES, case.n, "") as (cluster, kept):
-        report = run_live(case, cluster, Machines(cluster), tell=Progress())
+        progress = Progress()
+
+        def each_second(ground: LiveGround) -> None:
+            for at_ms in range(0, case.lasts_ms, 1_000):
+                ground.timeline.at(START + tenths(at_ms), progress, ground)
+
+        report = run_live(case, cluster, Machines(cluster), prepare=each_second)
         print(told(report, time.monotonic() - began), flush=True)
         if not report.passed:
             kept.append(str(SEED))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+from contextlib import suppress
 from types import ModuleType
 
 from kvnode.sim.judge.check import DIVERGED, LOST, RESURRECTED
@@ -28,7 +30,8 @@ from . import (
     transfer,
     unattended,
 )
-from .stage import Stage
+from .stage import HOME, Stage
+from .viewer import ConsoleClosed
 
 STORIES: dict[str, ModuleType] = {
     "quorum": quorum,
@@ -76,17 +79,20 @@ there are, or take their time."""
 
 def verdict(stage: Stage) -> None:
     """What the checker makes of all that the witness was told, through all of the stories."""
-    stage.title("The checker's verdict on all of it")
-    stage.say("During the demos, four clients kept writing and reading keys of their own.")
-    stage.say("The checker now compares their history with what each owner holds of each key.")
-    judged = stage.witness.end().judgement
+    stage.title("The checker's verdict on all of it", quiet=True)
     stage.say(
+        "All along, four other clients kept writing and reading keys of their own. A checker now "
+        "compares their history with what the nodes hold.",
+        screen="overview",
+    )
+    judged = stage.witness.end().judgement
+    stage.note(
         f"\n  {judged.operations} operations: {judged.acknowledged} writes acknowledged, "
         f"{judged.indeterminate} unknown, {judged.failed} refused"
     )
     for name, claims in (("lost", LOST), ("resurrected", RESURRECTED), ("diverged", DIVERGED)):
-        stage.say(f"  {sum(v.claim in claims for v in judged.violations)} {name}")
-    stage.say(
+        stage.note(f"  {sum(v.claim in claims for v in judged.violations)} {name}")
+    stage.note(
         f"  {judged.stale_reads} stale reads in mode eventual, {judged.max_siblings} siblings at "
         f"most"
     )
@@ -94,7 +100,7 @@ def verdict(stage: Stage) -> None:
         *(f"{v.claim} of {v.key!r}: {v.text}" for v in judged.violations),
         *judged.unjudged,
     ):
-        stage.say(f"  {text}")
+        stage.note(f"  {text}")
     stage.claim(
         "the checker found no violated guarantee", judged.passed and judged.acknowledged > 0
     )
@@ -104,21 +110,27 @@ def run(names: list[str], *, step: bool = False) -> int:
     """Tell these stories on one cluster. `step` waits for enter before each command. The exit code: 0
     only if every claim held.
     """
-    with Stage(
-        disk_lost=not {"refill", "replace", "unattended"}.isdisjoint(names), step=step
-    ) as stage:
-        for name in names:
+    disk_lost = not {"refill", "replace", "unattended"}.isdisjoint(names)
+    stage = Stage(disk_lost=disk_lost, step=step, captioned=HOME in os.environ)
+    with stage, suppress(ConsoleClosed):
+        for number, name in enumerate(names, 1):
+            if stage.captions:
+                stage.captions.scene = f"{number}/{len(names)} {name}" if names[1:] else name
             STORIES[name].tell(stage)
         verdict(stage)
-        failed = [claim for claim in stage.claims if not claim.holds]
-        stage.title("What was proved")
+        stage.title("What was proved", quiet=True)
         for claim in stage.claims:
-            stage.say(f"  {'ok  ' if claim.holds else 'FAIL'}  {claim.text}")
-        stage.say(f"\n{stage.score}")
-        stage.say(
-            "\nTo see it happen: kvctl demo --dashboard plays this while the console shows it."
-        )
-        stage.say(
+            stage.note(f"  {'ok  ' if claim.holds else 'FAIL'}  {claim.text}")
+        stage.note(f"\n{stage.score}\n")
+        if not stage.captions:
+            name = "tour" if names[1:] else names[0]
+            stage.note(f"To watch it in the console: kvctl demo {name} --dashboard")
+        stage.note(
             "On a cluster of yours: kvctl up, then kvctl dashboard (? lists the keys, q quits)."
         )
-    return 1 if failed else 0
+        if stage.captions:
+            stage.captions.end(
+                f"{stage.score} The cluster still runs, and the controls are yours: "
+                "? lists the keys, and q ends the demo."
+            )
+    return 0 if all(claim.holds for claim in stage.claims) else 1

@@ -35,5 +35,6 @@ def tell(stage: Stage) -> None:
                 report = next(r for r in client.admin.status().reports if r and r.id == node)
                 found = report.counters.get("damaged_keys_found", 0)
                 stage.claim(f"{node} found the damage, and repaired it", found and scrub.exit == 0)
+        stage.say("\nEach node has logged what it found and did.")
         stage.kvctl("events", "--kind", "damage")
         stage.claim_there("every key reads back from all its owners", client, written, r="all")

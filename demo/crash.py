@@ -12,9 +12,12 @@ from contextlib import contextmanager
 from kvctl import Client, KvError
 
 from .stage import Stage
+from .viewer import viewer
 
 TITLE = "Crash: SIGKILL one node, then all five, under load"
 LOAD_S = 2.0
+WATCHED_PAUSE_S = 0.05
+"""The writer's pause after each 50 puts, which leaves the console some of the processor."""
 
 
 class Writer:
@@ -32,6 +35,7 @@ class Writer:
         """Until told to stop."""
         number = 0
         while self.going:
+            viewer.rest()
             batch = {
                 b"%s:%08d" % (self._prefix, number + i): b"paid %d" % (number + i)
                 for i in range(50)
@@ -62,13 +66,15 @@ def tell(stage: Stage) -> None:
     """Kill one, kill all, bring back, read everything."""
     stage.title(TITLE)
     client = stage.client()
-    writer = Writer(client, b"order")
-    stage.say("A client writes new keys as fast as it can. In the middle of it, n3 is killed.")
+    pause_s = WATCHED_PAUSE_S if viewer.is_watching else 0.0
+    writer = Writer(client, b"order", pause_s)
+    stage.say("A client keeps writing new keys. In the middle of it, n3 is killed.")
     with writing(writer):
-        time.sleep(LOAD_S / 2)
-        stage.kvctl("fault", "kill", "n3")
+        viewer.sleep(LOAD_S / 2)
+        stage.kvctl("fault", "kill", "n3", linger=False)
         before = len(writer.acknowledged)
-        time.sleep(LOAD_S / 2)
+        stage.look(awaits="1 down")
+        viewer.sleep(LOAD_S / 2)
     after = len(writer.acknowledged) - before
     stage.say(
         f"{len(writer.acknowledged)} puts acknowledged, {after} of them after the kill; "
@@ -78,19 +84,25 @@ def tell(stage: Stage) -> None:
     stage.claim_there(
         "all acknowledged writes are there while it is down", client, writer.acknowledged
     )
-    stage.kvctl("fault", "restart", "n3")
+    stage.say("n3 starts again, with the data on its disk.")
+    stage.kvctl("fault", "restart", "n3", awaits="5 up")
     stage.wait("n3", stage.all_up)
 
     stage.say("\nNow the power goes: all five nodes are killed in the middle of writing.")
-    second = Writer(client, b"late")
+    second = Writer(client, b"late", pause_s)
     with writing(second):
-        time.sleep(LOAD_S / 2)
+        viewer.sleep(LOAD_S / 2)
         for node in ("n1", "n2", "n3", "n4", "n5"):
             stage.kvctl("fault", "kill", node, "--yes", show=False)
     client.close()
     acknowledged = writer.acknowledged | second.acknowledged
-    stage.say("Nothing is left but five directories. Start them again:")
-    stage.kvctl("up")
+    stage.say(
+        f"No node runs, and only their five directories are left. {len(acknowledged)} puts were "
+        "acknowledged.",
+        awaits="5 down",
+    )
+    stage.say("The nodes start again, and every one of those keys is read.")
+    stage.kvctl("up", awaits="5 up")
     stage.wait("all nodes up", stage.all_up)
     with stage.client() as client:
         stage.claim_there(

@@ -14,6 +14,8 @@ from typing import Any, NamedTuple
 
 from rich.syntax import Syntax
 
+from kvctl.scenarios.cues import OUTPUT
+
 from .stage import Stage
 
 TITLE = "DynamoDB: stale reads, partial batches, throttling and conflicts on demand"
@@ -122,13 +124,16 @@ def tell(stage: Stage) -> None:
         stage.title(scene.title)
         stage.show(Syntax(inspect.getsource(scene.wrong), "python"))
         calm = play(db, scene, scene.wrong, "calm")
-        stage.say(f"While all is well, the stock is {calm} of {scene.stock}.")
-        stage.kvctl("fault", *scene.fault.split(), "--for", "2m", "--yes")
+        stage.say(f"While all is well, the stock is {calm} of {scene.stock}. Now comes a fault:")
+        stage.kvctl("fault", *scene.fault.split(), "--for", "2m", "--yes", screen=OUTPUT)
         found = play(db, scene, scene.wrong, "broken")
         name = scene.wrong.__name__
         stage.claim(
-            f"{name} goes wrong: the stock is {found} of {scene.stock}", found < scene.stock
+            f"{name} goes wrong: the stock is {found} of {scene.stock}",
+            found < scene.stock,
+            screen=OUTPUT,
         )
+        stage.say("The mended function meets the same fault:")
         for shown in (scene.mended, with_backoff) if scene.wrong is load else (scene.mended,):
             stage.show(Syntax(inspect.getsource(shown), "python"))
         found = play(db, scene, scene.mended, "mended")

@@ -10,7 +10,6 @@ The Merkle scenes come last, because their test keys would make the ring of a la
 
 from __future__ import annotations
 
-import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -21,13 +20,14 @@ from kvctl.facts import conditions
 from kvctl.operate.look import look
 from kvctl.operate.lostwrites import LOST_KEYS
 from kvctl.render.merkle import paths_of
-from kvctl.scenarios.cues import CAPTION_CELLS_MAX, WATCHED, Cue
+from kvctl.scenarios.cues import CAPTION_CELLS_MAX, Cue
 from kvnode.config import Settings
 from kvnode.protocol.requests import ClusterReport, ThrottleHints
 from kvnode.protocol.types import decode_record
 
 from . import hints, merkle, partition
 from .stage import Stage
+from .viewer import ConsoleClosed, viewer
 
 TITLE = "A short film of the console: replicas, hints, siblings, a join and Merkle repair"
 CLUSTER = ("--no-fronts",)
@@ -48,10 +48,6 @@ CALM = r"(?s)\A(?!.*(DEGRADED|· paused))"
 """A pattern for an overview that lists no trouble."""
 
 
-class ConsoleClosed(Exception):
-    """Nobody shows the film any more."""
-
-
 class Film:
     """A stage, and the console that shows it."""
 
@@ -61,7 +57,6 @@ class Film:
     def __init__(self, stage: Stage) -> None:
         self.stage = stage
         self.scene = ""
-        self.is_watched = False
         self.written: dict[bytes, bytes] = {}
         self.failed_writes = 0
         self.cart = ""
@@ -73,11 +68,7 @@ class Film:
         """Have the console show something, and wait until it has. Raises `ConsoleClosed`."""
         assert len(caption) <= CAPTION_CELLS_MAX, caption
         cue = Cue(scene=self.scene, caption=caption, command=command, **more)
-        print(cue.line, flush=True)
-        reply = sys.stdin.readline()
-        if not reply:
-            raise ConsoleClosed
-        self.is_watched = reply.strip() == WATCHED
+        viewer.show(cue)
 
     def run(self, caption: str, command: str, **more: Any) -> Any:
         """Run a command while its caption is read, and return its JSON."""
@@ -156,7 +147,7 @@ def handoff(film: Film) -> None:
     caption = f"After {len(film.written)} writes, {count} hints wait for {victim}."
     stage.claim(f"no write failed while {victim} was dead", bool(missed) and not film.failed_writes)
     film.shot(caption, awaits=f"{count} waiting", still=True)
-    if film.is_watched:
+    if viewer.is_watching:
         client.admin.ask_each(lambda rid, _: ThrottleHints(rid, HINTS_PER_S), others)
     hints.pause_repair(client, paused=True, timeout=0.5)  # one node is dead
     caption = f"With repair paused, we restart {victim}. Soon it gets its hints, slowed down."

@@ -12,11 +12,15 @@ from kvctl import KvError
 
 from .crash import Writer, writing
 from .stage import Stage
+from .viewer import viewer
 
 TITLE = "Grow: a node joins and another leaves while clients write and read"
 KEYS, VALUE = 10_000, b"x" * 300
 MOVED_WITHIN = "60s"
-PAUSE_S = 0.02
+PAUSE_S, WATCHED_PAUSE_S = 0.02, 0.5
+"""The writer's pause after each 50 puts. With a viewer it writes for minutes."""
+MOVING = r"[1-9]\d*% at|change ended"
+"""A pattern for the screen of the plan, once data has begun to move."""
 TOLD_S = 1.0
 """How often the audience hears how far the transfers are."""
 
@@ -26,7 +30,7 @@ def tell(stage: Stage) -> None:
     stage.title(TITLE)
     photos = filled(stage, b"album")
     with stage.client() as client, stage.client() as others:
-        writer = Writer(client, b"post", PAUSE_S)
+        writer = Writer(client, b"post", WATCHED_PAUSE_S if viewer.is_watching else PAUSE_S)
         with writing(writer):
             node = join(stage)
             after_join = len(writer.acknowledged)
@@ -34,7 +38,7 @@ def tell(stage: Stage) -> None:
         stage.say(
             f"\nMeanwhile {len(writer.acknowledged)} puts were acknowledged, {after_join} of them "
             f"by the time "
-            f"{node} had joined; {writer.failed} failed."
+            f"{node} had joined; {writer.failed} failed.",
         )
         stage.claim(
             "no write failed while the membership changed",
@@ -60,23 +64,25 @@ def filled(stage: Stage, prefix: bytes, count: int = KEYS) -> dict[bytes, bytes]
 
 def join(stage: Stage) -> str:
     """A new node: started, staged, planned, committed, watched."""
-    stage.say("\nA new node is started. It is known to all, and owns nothing yet:")
+    stage.say("\nWhile a client keeps writing, a new node is started. It owns nothing yet.")
     node = str(stage.kvctl("node", "add", "-o", "json", show=False).json["node"])
-    stage.kvctl("node", "ls")
-    stage.kvctl("cluster", "join", node)
-    stage.say("Joining is only staged. The plan says what it would move, and what it would cost:")
+    stage.kvctl("node", "ls", screen="nodes", awaits=node)
+    stage.say("A join is first only staged. The plan then says what it would move and cost:")
+    stage.kvctl("cluster", "join", node, awaits="staged: ")
     plan = planned(stage)
     stage.claim(
         f"the plan moves {plan['replicas_moved']} replicas, the fewest there can be", optimal(plan)
     )
     takers = {move["to"] for move in plan["moves"]}
     stage.claim("nothing moves between the existing nodes", takers == {node})
-    stage.kvctl("cluster", "commit")
+    stage.say(f"A commit of the plan moves those replicas to {node}.")
+    stage.kvctl("cluster", "commit", awaits=MOVING)
     moved(stage)
     counts = [n["partitions"] for n in stage.status()["nodes"]]
     stage.claim(
         f"{node} has its share, as everyone: {min(counts)}..{max(counts)} partitions",
         spread(counts) <= 1,
+        screen="overview",
     )
     return node
 
@@ -84,16 +90,18 @@ def join(stage: Stage) -> str:
 def leave(stage: Stage, node: str) -> None:
     """A node gives away all it has, and goes."""
     stage.say(f"\nNow {node} is to go. It serves until others have all that it has.")
-    stage.kvctl("cluster", "leave", node)
+    stage.kvctl("cluster", "leave", node, awaits="staged: ")
     plan = planned(stage)
     stage.claim(
         "only the data of the leaving node moves",
         optimal(plan) and {m["from"] for m in plan["moves"]} == {node},
     )
-    stage.kvctl("cluster", "commit")
+    stage.kvctl("cluster", "commit", awaits=MOVING)
     moved(stage)
     members = [n["id"] for n in stage.status()["nodes"] if n["member"] != "outside"]
-    stage.claim(f"{node} has left: {', '.join(members)} remain", node not in members)
+    stage.claim(
+        f"{node} has left: {', '.join(members)} remain", node not in members, screen="overview"
+    )
     stage.kvctl("node", "stop", node)
 
 
@@ -122,7 +130,7 @@ def watch(stage: Stage, left: Callable[[], Any]) -> None:
     while (way := left()) and time.monotonic() < deadline:
         amount = "" if way["bytes_left"] is None else f", {way['bytes_left'] / 1e6:.1f} MB"
         time_left = "" if way["left_s"] is None else f", about {way['left_s']:.0f} s to go"
-        stage.say(f"  {way['partitions_left']} partitions are on their way{amount}{time_left}")
+        stage.note(f"  {way['partitions_left']} partitions are on their way{amount}{time_left}")
         time.sleep(TOLD_S)
 
 

@@ -11,10 +11,12 @@ from threading import Event
 
 import hiredis
 
+from kvctl.scenarios.cues import OUTPUT
 from kvnode.config import QUEUE_INTERVAL_MS, QUEUE_RATE_MS
 
 from .redis import AGAIN_S, Guest
 from .stage import Stage
+from .viewer import viewer
 
 TITLE = "Queue: a node dies under its workers, and no job is lost"
 QUEUE = "{mail}:jobs"
@@ -49,6 +51,7 @@ class JobWorker:
     def _work(self, guest: Guest, hurry: Event, stop: Event) -> None:
         job = None
         while not stop.is_set():
+            viewer.rest()
             if job is None and (job := checked(guest, f"LINDEX {self.active} 0")) is not None:
                 self.recovered += 1
                 if int(str(job)) not in self.done:  # else only its removal has failed
@@ -82,9 +85,9 @@ def tell(stage: Stage) -> None:
     workers = [
         JobWorker(f"worker{i + 1}", addresses[i:] + addresses[:i]) for i in range(len(addresses))
     ]
-    stage.say(
-        f"Jobs wait in the list {QUEUE}. A worker at each node runs, over and over:\n\n"
-        f"  BLMOVE {QUEUE} {workers[0].active} LEFT RIGHT 1\n  ... the job ...\n"
+    stage.say(f"Jobs wait in the list {QUEUE}. A worker at each node runs, over and over:")
+    stage.detail(
+        f"\n  BLMOVE {QUEUE} {workers[0].active} LEFT RIGHT 1\n  ... the job ...\n"
         f"  LREM {workers[0].active} 1 JOB\n"
     )
     hurry, stop = Event(), Event()
@@ -98,7 +101,8 @@ def tell(stage: Stage) -> None:
             stage.kvctl("fault", "kill", victim, "--yes")
             stage.claim(f"every worker goes on without {victim}", go_on(stage, producer, workers))
             stage.say(
-                "\nAll jobs are pushed. A little later, the rates tell when they will be done:"
+                "\nAll jobs are pushed. A little later, the rates tell when they will be done:",
+                screen="queues",
             )
             time.sleep((QUEUE_RATE_MS + QUEUE_INTERVAL_MS) / 1_000)
             stage.kvctl("queues", "-o", "table")
@@ -138,12 +142,13 @@ def go_on(stage: Stage, producer: Guest, workers: list[JobWorker]) -> bool:
 
 def account(stage: Stage, workers: list[JobWorker]) -> None:
     """What the workers have done, against what was pushed."""
-    stage.say("")
+    stage.say("\nEach worker has noted the jobs that it did:")
     for worker in workers:
-        stage.say(
+        stage.note(
             f"  {worker.active}: {len(worker.done)} jobs; errors: {worker.errors}; "
             f"found again in its list: {worker.recovered}"
         )
+    stage.look(screen=OUTPUT)
     runs = Counter(job for worker in workers for job in worker.done)
     stage.claim(f"each of the {JOBS} jobs was done", set(runs) == set(range(JOBS)))
     stage.claim("no job was handed out twice", runs.total() == len(runs))

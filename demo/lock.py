@@ -9,6 +9,7 @@ from importlib.util import find_spec
 from threading import Event
 
 from .stage import Stage
+from .viewer import viewer
 
 TITLE = "Lock: never two at once, whoever dies"
 KEY = "printer"
@@ -49,16 +50,15 @@ def tell(stage: Stage) -> None:
         if door["protocol"] == "redis"
     }
     owners, room, stop = stage.owners(KEY), Room(), Event()
-    stage.say(
-        f"A worker at each of the {len(doors)} nodes runs, over and over:\n\n"
-        f"  with redis.Redis(...).lock({KEY!r}, timeout={LEASE_S:g}):\n      work()\n\n"
-        f"The lock is a key, whose owners are {', '.join(owners)}. A Lua script releases it."
-    )
+    stage.say(f"A worker at each of the {len(doors)} nodes runs, over and over:")
+    stage.detail(f"\n  with redis.Redis(...).lock({KEY!r}, timeout={LEASE_S:g}):\n      work()\n")
+    stage.say(f"The lock is a key, whose owners are {', '.join(owners)}. A Lua script releases it.")
     with ThreadPoolExecutor(len(doors)) as pool:
         workers = [pool.submit(work, node, address, room, stop) for node, address in doors.items()]
         try:
-            stage.claim("the workers take turns", goes_on(stage, room))
+            stage.claim("the workers take turns", goes_on(stage, room), screen="overview")
             for victim in owners[:2]:
+                stage.say(f"\n{victim}, an owner of the lock, is killed, and later started again.")
                 stage.kvctl("fault", "kill", victim, "--yes")
                 stage.claim(f"they go on without {victim}", goes_on(stage, room))
                 stage.kvctl("fault", "restart", victim)
@@ -85,6 +85,7 @@ def split(stage: Stage, room: Room, nodes: list[str], owners: list[str]) -> None
     stage.claim("the side with two of its three owners goes on", goes_on(stage, room))
     granted = {node for began, _, node in room.turns if began > cut + LEASE_S}
     stage.claim("the other side gets no lock", granted.isdisjoint(minor))
+    stage.say("\nThe network heals.")
     stage.kvctl("fault", "heal", "--all")
     stage.wait("all nodes up", stage.all_up)
 
@@ -101,6 +102,7 @@ def work(node: str, address: str, room: Room, stop: Event) -> None:
 
     with redis.Redis.from_url(f"redis://{address}", socket_timeout=LEASE_S) as client:
         while not stop.wait(AGAIN_S):
+            viewer.rest()
             lock, asked = client.lock(KEY, timeout=LEASE_S), time.monotonic()
             try:
                 if lock.acquire(blocking=False):

@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from kvctl import Client
+from kvctl.render.merkle import paths_of
 from kvctl.render.repair import NO_EVENTS
+from kvctl.scenarios.cues import OUTPUT
 from kvnode.protocol.requests import EventList, Events, ExchangeTrace
 from kvnode.protocol.ring import partition_of
 
@@ -21,37 +23,54 @@ def tell(stage: Stage) -> None:
     stage.title(TITLE)
     with stage.witness.rest(), stage.client() as client:
         stage.kvctl("wait", "converged", "--timeout", "60s", show=False)
-        stage.say(
-            "Repair would find lost writes within seconds. It is paused, so that you can look."
-        )
         stage.kvctl("repair", "pause", show=False)
+        stage.say(
+            f"A fault makes {NODE} miss three of many new keys. Repair would find them within "
+            "seconds. It is paused, so that you can look."
+        )
         loss = lose_writes(stage, NODE)
         explain = "explain", "--partition", str(loss["partition"])
         stage.claim(
             f"{NODE} lacks {len(loss['lost'])} keys, and no node keeps a hint for them",
             not any(holds(client, NODE, key) or has_hint(client, key) for key in loss["lost"]),
+            awaits=" 1 differing",
         )
         stage.say(
-            "\nEach replica of a partition has a Merkle tree. Its root is a hash of all keys:"
+            "\nThese keys are in one partition (×). Each of its three replicas has a Merkle tree, whose "
+            "root is a hash of all its keys:"
         )
         before = stage.kvctl(*explain, "-o", "json", show=False).json
+        stage.note(f"The roots of partition {loss['partition']}:", "accent")
         for owner in before["owners"]:
-            stage.say(f"  {owner['node']}  {str(owner['root'])[:8]}")
+            stage.note(f"  {owner['node']}  {str(owner['root'])[:8]}")
+        stage.look(screen=OUTPUT)
         stage.claim("the roots differ", before["alike"] is False)
 
-        stage.say("\nRepair goes on. Two replicas follow only the branches whose hashes differ:")
+        stage.say("\nRepair goes on, and two replicas compare their trees.", screen="overview")
         stage.kvctl("repair", "resume", show=False)
         trace = repairing_exchange(stage, client, loss)
-        stage.kvctl(*explain)
+        stage.say(
+            "They follow only the branches whose hashes differ, down to the missing keys:",
+            screen="repair",
+            awaits=f"{trace.nodes_compared} hashes",
+        )
+        for _ in range(paths_of(trace)[0].steps + 1):
+            stage.look(action="step(1)")
+        stage.kvctl(*explain, screen="repair")
         claim_repair(stage, client, loss, trace)
         after = stage.kvctl(*explain, "-o", "json", show=False).json
-        stage.claim("the roots are equal again", after["alike"] is True)
+        stage.claim(
+            "the roots are equal again",
+            after["alike"] is True,
+            screen="overview",
+            awaits="256 equal",
+        )
 
 
 def lose_writes(stage: Stage, node: str) -> Any:
     """Make a node miss some writes. Returns the JSON of the command."""
     loss = stage.must("fault", "lose-writes", node)
-    stage.say(
+    stage.note(
         f"  {node} missed {len(loss['lost'])} of {loss['written']:,} new keys "
         f"in partition {loss['partition']}"
     )

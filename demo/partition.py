@@ -10,6 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from kvctl import Client, KvError
+from kvctl.scenarios.cues import OUTPUT
 from kvnode.protocol.messages import ClusterReport, Status
 from kvnode.protocol.ring import partition_of
 
@@ -33,26 +34,28 @@ class Side(NamedTuple):
 def tell(stage: Stage) -> None:
     """Cut two nodes off from three, write the same keys on both sides in both modes, and heal."""
     stage.title(TITLE)
-    stage.say(
-        "The same network failure, met in two ways. Two nodes are cut off from the other three:"
+    stage.say("Two nodes will be cut off from the other three. A dry run says what that costs:")
+    stage.kvctl("fault", "partition", ",".join(MINOR), ",".join(MAJOR), "--dry-run", screen=OUTPUT)
+    stage.say("Now the network splits. Clients can still reach all five nodes.", screen="overview")
+    cut = stage.kvctl(
+        "fault", "partition", ",".join(MINOR), ",".join(MAJOR), "--for", "60s", awaits="2 sides"
     )
-    stage.kvctl("fault", "partition", ",".join(MINOR), ",".join(MAJOR), "--dry-run")
-    cut = stage.kvctl("fault", "partition", ",".join(MINOR), ",".join(MAJOR), "--for", "60s")
     stage.claim("every node has acknowledged the cut", cut.exit == 0)
     with stage.client() as client, stage.client() as other:
         stage.claim(
             "each side considers the other down",
             stage.wait("the split seen", lambda: split(client)),
+            awaits="2 sides",
+        )
+        stage.say(
+            f"\nClients of both sides put the same {KEYS} keys: once in mode eventual, which stays "
+            "available (AP), and once in mode strong, which stays consistent (CP)."
         )
         told = {
             (mode, side): writes(writer, mode, side, nodes)
             for mode in MODES
             for writer, side, nodes in ((client, "n1 n2", MINOR), (other, "n3 n4 n5", MAJOR))
         }
-        stage.say(
-            f"\nClients of each side put {KEYS} keys, once in mode eventual and once in mode "
-            f"strong:"
-        )
         stage.show(table(told))
         both = [told["eventual", side].acked for side in ("n1 n2", "n3 n4 n5")]
         stage.claim("AP: both sides acknowledge every put", both == [KEYS, KEYS])
@@ -72,20 +75,31 @@ def tell(stage: Stage) -> None:
             minor.unknown == 0 and minor.slowest_ms < 1_000,
         )
 
-        stage.say("\nThe network heals. What did each mode make of it?")
+        stage.say(
+            "\nNow the network heals. Nodes hand over the writes that they kept for the other side (hints).",
+            screen="overview",
+        )
         stage.kvctl("fault", "heal", "--all")
         with stage.witness.rest():  # while anyone writes, some copy is always a moment behind
             settled = stage.kvctl("wait", "converged", "--timeout", "60s")
         stage.claim("hints drained, replicas equal", settled.exit == 0)
         values = {key: seen(client, key, "eventual") for key in keys("eventual")}
-        stage.kvctl("get", "eventual:0", "--siblings")
+        stage.say(
+            "In mode eventual, each side had written its own name into each key.",
+            screen="key eventual:0",
+        )
+        stage.kvctl("get", "eventual:0", "--siblings", screen="key eventual:0")
         stage.claim(
             f"AP: nothing acknowledged is lost: all {KEYS} keys have both values, as siblings to "
             f"be merged",
             all(set(found) == {b"n1 n2", b"n3 n4 n5"} for found in values.values()),
         )
         decided = [seen(client, key, "strong") for key in keys("strong")]
-        stage.kvctl("get", "strong:0", "--mode", "strong")
+        stage.say(
+            "In mode strong, only the side with two of a key's three owners could write it.",
+            screen="key strong:0",
+        )
+        stage.kvctl("get", "strong:0", "--mode", "strong", screen="key strong:0")
         stage.claim(
             "CP: every key has one value, of the side that could decide",
             decided

@@ -11,11 +11,14 @@ def tell(stage: Stage) -> None:
     """Write, lose owners one by one, and see which requests still go through."""
     stage.title(TITLE)
     stage.say("Every key has N=3 owners among the five nodes. Where does this one live?")
-    stage.kvctl("explain", "cart:1")
+    stage.kvctl("explain", "cart:1", screen="ring /cart:1")
     first, second, third = stage.owners("cart:1")
 
     put = stage.kvctl("put", "cart:1", "milk", "-w", "all", "-o", "json", show=False).json
-    stage.say(f"A put with -w all answers when {first}, {second} and {third} have it on disk.")
+    stage.say(
+        f"A put with -w all answers when {first}, {second} and {third} have it on disk.",
+        screen="key cart:1",
+    )
     stage.claim("all three owners acknowledged the write", put["acked"] == 3)
 
     stage.say(f"\nNow one owner dies, by SIGKILL: {third}.")
@@ -24,6 +27,7 @@ def tell(stage: Stage) -> None:
     stage.claim(
         "with one of three owners gone, W=2 still succeeds",
         put.exit == 0 and put.json["acked"] >= 2,
+        screen="key cart:1",
     )
     get = stage.kvctl("get", "cart:1", "--mode", "quorum", "-o", "json", show=False)
     stage.claim(
@@ -45,4 +49,8 @@ def tell(stage: Stage) -> None:
     stage.kvctl("fault", "restart", third)
     stage.wait("all nodes up", stage.all_up)
     back = stage.kvctl("put", "cart:1", "milk,eggs,bread", "-w", "all", "-o", "json", show=False)
-    stage.claim("all three owners acknowledge again", back.exit == 0 and back.json["acked"] == 3)
+    stage.claim(
+        "all three owners acknowledge again",
+        back.exit == 0 and back.json["acked"] == 3,
+        screen="key cart:1",
+    )

@@ -14,6 +14,7 @@ from itertools import cycle
 import hiredis
 
 from .stage import Stage
+from .viewer import viewer
 
 TITLE = "Redis: clients as they are, and counters that are exact whoever dies"
 KEY = "visits"
@@ -114,7 +115,7 @@ def typed(stage: Stage, address: str, line: str) -> object:
     """Ask as a person at redis-cli would, and show the reply."""
     with closing(Guest(address)) as guest:
         reply = guest.ask(line)
-    stage.say(f"  {address}> {line}\n  {reply}")
+    stage.detail(f"  {address}> {line}\n  {reply}")
     return reply
 
 
@@ -152,6 +153,7 @@ class Counting:
     def _count(self, guest: Guest) -> None:
         """Count at one node, for as long as it answers."""
         while self.going:
+            viewer.rest()
             try:
                 reply = guest.ask(f"INCR {KEY}")
             except OSError:

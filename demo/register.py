@@ -13,6 +13,7 @@ from kvnode.sim.judge.linear import ANY, RegisterOp, linearizable
 from kvnode.sim.judge.search import FOREVER
 
 from .stage import Stage
+from .viewer import viewer
 
 TITLE = "Register: compare-and-set that holds, whoever dies"
 KEY = "counter"
@@ -35,7 +36,7 @@ def tell(stage: Stage) -> None:
         seen = client.fetch("sheep")
         for by in (b"Ann", b"Bob"):
             client.put("sheep", b"1, says " + by, context=seen.context)
-        stage.kvctl("get", "sheep", "--siblings")
+        stage.kvctl("get", "sheep", "--siblings", screen="key sheep")
         there = [number_in(sibling.value) for sibling in client.fetch("sheep").siblings]
         stage.claim(
             "eventual: two increments, and nobody reads a 2: two siblings say 1", there == [1, 1]
@@ -122,15 +123,16 @@ class Counting:
 
     def run(self, killed: Event) -> list[RegisterOp]:
         """Raise it until the kill, and then `RAISES` times or as often as patience allows."""
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = viewer.now() + PATIENCE_S
         with self._client:
-            while self.raised_after_kill < RAISES and time.monotonic() < deadline:
+            while self.raised_after_kill < RAISES and viewer.now() < deadline:
+                viewer.rest()
                 is_after_kill = killed.wait(AGAIN_S)
                 try:
                     if self._raise() and is_after_kill:
                         self.raised_after_kill += 1
                     elif not is_after_kill:
-                        deadline = time.monotonic() + PATIENCE_S
+                        deadline = viewer.now() + PATIENCE_S
                 except KvError:
                     time.sleep(AGAIN_S)
         return self.ops

@@ -4,12 +4,12 @@ again.
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 from .crash import Writer, writing
-from .grow import PAUSE_S, filled, moved, optimal, planned
+from .grow import PAUSE_S, WATCHED_PAUSE_S, filled, moved, optimal, planned
 from .stage import Stage
+from .viewer import viewer
 
 TITLE = "Replace: a dead node's partitions go to a new one while clients write and read"
 WHOLE_WITHIN_S = 90.0
@@ -22,7 +22,7 @@ def tell(stage: Stage) -> None:
     dead = [n["id"] for n in stage.status()["nodes"] if n["member"] == "normal"][-1]
     kept = filled(stage, b"ledger")
     with stage.client() as client, stage.client() as others:
-        writer = Writer(client, b"entry", PAUSE_S)
+        writer = Writer(client, b"entry", WATCHED_PAUSE_S if viewer.is_watching else PAUSE_S)
         with writing(writer):
             new = replace(stage, dead, writer)
         stage.say(
@@ -44,7 +44,7 @@ def replace(stage: Stage, dead: str, writer: Writer) -> str:
     stage.say(f"\n{dead} is killed, and its disk is gone: it will not come back.")
     stage.kvctl("fault", "wipe", dead, "--yes")
     earlier = len(writer.acknowledged)
-    begun = time.monotonic()
+    begun = viewer.now()
     stage.wait(f"the others to call {dead} down", lambda: row_of(stage, dead)["state"] == "down")
     held = row_of(stage, dead)["partitions"]
     stage.say(
@@ -65,8 +65,12 @@ def replace(stage: Stage, dead: str, writer: Writer) -> str:
         f"writes went on while {dead} was dead, and during the move",
         earlier < before_move < len(writer.acknowledged),
     )
-    took_s = time.monotonic() - begun
+    took_s = viewer.now() - begun
     stage.claim(f"fully replicated {took_s:.0f} s after the kill", took_s < WHOLE_WITHIN_S)
     members = [n["id"] for n in stage.status()["nodes"] if n["member"] != "outside"]
-    stage.claim(f"{dead} has been replaced by {new}", dead not in members and new in members)
+    stage.claim(
+        f"{dead} has been replaced by {new}",
+        dead not in members and new in members,
+        screen="overview",
+    )
     return new

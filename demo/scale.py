@@ -33,7 +33,7 @@ def tell(stage: Stage) -> None:
             writer.pause_s = RUSH_S
             stage.claim("a sixth node has joined, and has its share", settles(stage, 6))
             stage.kvctl("ring", "show")
-            stage.say("\nThe sale is over.")
+            stage.say("\nThe sale is over.", screen="overview")
             writer.pause_s = CALM_S
             stage.claim("it has handed its data back, and has left", settles(stage, 5))
             stopped = stage.wait("its end", lambda: len(stage.status()["nodes"]) == 5)

@@ -30,7 +30,7 @@ def show(stage: Stage, kv: Client) -> Counter[str]:
     """The same, for the audience."""
     served, waits = coordinators(kv)
     shares = ", ".join(f"{node} {count}" for node, count in sorted(served.items()))
-    stage.say(
+    stage.detail(
         f"  {WRITES} writes: {shares}; median {median(waits):.0f} ms, longest {max(waits):.0f} ms"
     )
     return served
@@ -53,6 +53,7 @@ def tell(stage: Stage) -> None:
             f"every write succeeded, and another node answered for {SLOW}",
             not show(stage, kv)[SLOW],
         )
+        stage.say("\nThe delay ends.", screen="overview")
         stage.kvctl("fault", "heal", "--all")
         back = stage.wait(f"{SLOW} serves again", lambda: coordinators(kv)[0][SLOW] > 0)
         show(stage, kv)

@@ -1,6 +1,8 @@
 """The stage a story plays on: a real cluster of its own, the real commands, claims that are
 checked.
 
+A story is written once. The stage prints it, and if a console plays it, also hands it to `captions.py`.
+
 Promises: what is printed was run; a claim that does not hold fails the story; the cluster is gone
 afterwards, also when the story breaks. Never: touches a cluster of yours (its home is temporary).
 """
@@ -26,9 +28,12 @@ from rich.text import Text
 from kvctl import Client
 from kvctl.client.requests import GetOptions
 from kvctl.scenarios.abridged import abridged, short_contexts
+from kvctl.scenarios.cues import OUTPUT
 from kvctl.scenarios.sandbox import Ran, Sandbox
 
+from .captions import Captions, Shot
 from .readback import read_back
+from .viewer import ConsoleClosed, viewer
 from .witness import Witness
 
 PROBLEMS_SHOWN = 10
@@ -36,6 +41,9 @@ ANSWERS_WITHIN_S = 15.0
 HOME = "KVCTL_DEMO_HOME"
 """Where the stage is set up, if someone wants to watch (`kvctl demo --dashboard`): an empty
 directory, removed at the end."""
+UNTIL_HEALED = "1d"
+"""How long a fault lasts in the console, where a pause may come before the story heals it."""
+OUTPUT_MARGIN = 4
 
 
 class Claim(NamedTuple):
@@ -56,10 +64,11 @@ class Stage:
         step: bool = False,
         flags: tuple[str, ...] = (),
         witnessed: bool = True,
+        captioned: bool = False,
     ) -> None:
         """`disk_lost`: whether some story wipes a disk, which the checker must know. `step`: whether to
         wait for enter before each command. `flags` are for `kvctl up`. `witnessed`: whether other
-        clients write meanwhile, for the checker.
+        clients write meanwhile, for the checker. `captioned`: whether a console gets a cue for each step.
         """
         self._step = step
         self._flags = flags
@@ -75,6 +84,12 @@ class Stage:
         self._sandbox = Sandbox(Path(given or tempfile.mkdtemp(prefix="kvctl-demo-")))
         self._console = Console(highlight=False)
         self._exit = ExitStack()
+        self.captions = Captions("", self._console.width - OUTPUT_MARGIN) if captioned else None
+
+    @property
+    def home(self) -> Path:
+        """The `KVCTL_HOME` of the story's commands."""
+        return self._sandbox.home
 
     def __enter__(self) -> Self:
         self._exit.enter_context(self._sandbox.guarded())
@@ -109,21 +124,45 @@ class Stage:
 
     # ---- telling ---------------------------------------------------------------------------
 
-    def title(self, text: str) -> None:
-        """Begin a chapter."""
+    def title(self, text: str, *, quiet: bool = False) -> None:
+        """Begin a chapter. A `quiet` one gets no caption."""
         self.last_command = ""
         self._console.print()
         self._console.rule(Text(text, "bold"), align="left")
+        if self.captions and not quiet:
+            self.captions.title(text)
 
-    def say(self, text: str) -> None:
-        """Tell the audience what is about to happen, or why."""
+    def say(self, text: str, **shot: Unpack[Shot]) -> None:
+        """Tell the audience what is about to happen, or why. In the console it is a caption, and must
+        fit into three lines of 80 columns.
+        """
         self._console.print(Text(text), soft_wrap=True)
+        if self.captions:
+            self.captions.say(text, shot)
 
-    def claim(self, text: str, holds: bool) -> None:
+    def note(self, text: str, tone: str = "plain") -> None:
+        """Print a line that the console need not stop for. Any thread may call this."""
+        self._console.print(Text(text), soft_wrap=True)
+        if self.captions:
+            self.captions.add(text, tone)
+
+    def detail(self, text: str, tone: str = "plain") -> None:
+        """Print figures or code. The console shows them below the earlier output."""
+        self.note(text, tone)
+        self.look(screen=OUTPUT)
+
+    def look(self, **shot: Unpack[Shot]) -> None:
+        """Give the viewer of a console a moment for a picture."""
+        if self.captions:
+            self.captions.look(shot)
+
+    def claim(self, text: str, holds: bool, **shot: Unpack[Shot]) -> None:
         """Check something the store promises, in front of everyone."""
         self.claims.append(Claim(text, holds))
         mark = Text("  checked  ", "bold green") if holds else Text("  FAILED   ", "bold red")
         self._console.print(mark + Text(text), soft_wrap=True)
+        if self.captions:
+            self.captions.claim(text, bool(holds), shot)
 
     def claim_there(
         self, text: str, client: Client, written: dict[bytes, bytes], **options: Unpack[GetOptions]
@@ -134,7 +173,7 @@ class Stage:
         found = read_back(client, written, **options)
         self.claim(f"{text}: {found.counts}", bool(written) and found.whole)
         for problem in found.problems[:PROBLEMS_SHOWN]:
-            self.say(f"          {problem}")
+            self.note(f"          {problem}")
 
     @property
     def score(self) -> str:
@@ -144,33 +183,54 @@ class Stage:
     def show(self, shown: RenderableType) -> None:
         """A table, or anything else Rich can draw."""
         self._console.print(shown)
+        if self.captions:
+            plain = Console(width=self._console.width - OUTPUT_MARGIN, color_system=None)
+            with plain.capture() as captured:
+                plain.print(shown)
+            self.captions.add(captured.get())
+            self.look(screen=OUTPUT)
 
     # ---- acting ----------------------------------------------------------------------------
 
-    def kvctl(self, *args: str, show: bool = True, stdin: str | None = None) -> Ran:
-        """Run a command as a user would, and show it with what it printed."""
-        if show:
-            self._announce(args)
+    def kvctl(
+        self,
+        *args: str,
+        show: bool = True,
+        linger: bool = True,
+        stdin: str | None = None,
+        **shot: Unpack[Shot],
+    ) -> Ran:
+        """Run a command as a user would, and show it with what it printed. Without `linger`, a
+        console does not stop for its result.
+        """
+        if self.captions:
+            args = without_timer(args)
+        if not show:
+            return self._sandbox.kvctl(*args, stdin=stdin)
+        self._announce(args, shot)
         ran = self._sandbox.kvctl(*args, stdin=stdin)
-        if show:
-            for text, style in ((ran.out, ""), (ran.err, "yellow")):
-                for line in abridged(text):
-                    self._console.print(Text("  " + line, style), soft_wrap=True)
-            if ran.exit:
-                self._console.print(Text(f"  (exit {ran.exit})", "dim"))
+        for text, style in ((ran.out, ""), (ran.err, "yellow")):
+            for line in abridged(text):
+                self._console.print(Text("  " + line, style), soft_wrap=True)
+        if ran.exit:
+            self._console.print(Text(f"  (exit {ran.exit})", "dim"))
+        if self.captions and linger:
+            self.captions.end_command(ran, shot)
         return ran
 
-    def must(self, *args: str) -> Any:
+    def must(self, *args: str, **shot: Unpack[Shot]) -> Any:
         """Show and run a command, and return its JSON. Ends the story if it fails."""
-        self._announce(args)
+        self._announce(args, shot)
         ran = self._sandbox.kvctl("-o", "json", "--timeout", "10s", *args)
         if ran.exit:
             raise SystemExit(f"kvctl {self.last_command} failed: {ran.err or ran.out}")
         return ran.json
 
-    def _announce(self, args: tuple[str, ...]) -> None:
+    def _announce(self, args: tuple[str, ...], shot: Shot) -> None:
         self.last_command = short_contexts(" ".join(args))
         self._console.print(Text(f"$ kvctl {self.last_command}", "cyan"), soft_wrap=True)
+        if self.captions:
+            self.captions.begin_command(self.last_command, shot)
         self._pause(args)
 
     @contextmanager
@@ -179,6 +239,8 @@ class Stage:
         and are added to the list.
         """
         self._console.print(Text(f"$ kvctl {' '.join(args)} &", "cyan"), soft_wrap=True)
+        if self.captions:
+            self.captions.add(f"$ kvctl {' '.join(args)} &", "accent")
         process = subprocess.Popen(  # noqa: S603 -- our own command
             [sys.executable, "-m", "kvctl", *args],
             env=self._sandbox.env,
@@ -192,7 +254,7 @@ class Stage:
         def show() -> None:
             for line in process.stdout or ():
                 lines.append(line)
-                self.say("  " + "".join(abridged(line)).lstrip())
+                self.note("  " + "".join(abridged(line)).lstrip())
 
         reader = threading.Thread(target=show)
         with process:
@@ -235,17 +297,27 @@ class Stage:
 
     def wait(self, what: str, holds: Callable[[], bool], seconds: float = 30.0) -> bool:
         """Wait until something is so. False, and said so, when it does not come."""
-        deadline = time.monotonic() + seconds
-        while time.monotonic() < deadline:
+        deadline = viewer.now() + seconds
+        while viewer.now() < deadline:
+            if viewer.has_left:
+                raise ConsoleClosed
             if holds():
                 return True
-            time.sleep(0.1)
-        self.say(f"(timed out after {seconds:.0f} s of waiting for {what})")
+            viewer.sleep(0.1)
+        self.note(f"(timed out after {seconds:.0f} s of waiting for {what})")
         return False
 
     def all_up(self) -> bool:
         """Whether every node answers, and is held to be up."""
         return all(node["state"] == "up" and node["pid"] for node in self.status()["nodes"])
+
+
+def without_timer(args: tuple[str, ...]) -> tuple[str, ...]:
+    """A command whose fault does not end before the story heals it."""
+    if args[0] != "fault" or "--for" not in args:
+        return args
+    at = args.index("--for") + 1
+    return (*args[:at], UNTIL_HEALED, *args[at + 1 :])
 
 
 @contextmanager

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -12,6 +11,7 @@ from threading import Event
 from kvctl import Client, KvError
 
 from .stage import Stage
+from .viewer import viewer
 
 TITLE = "Transfer: several keys at once, whoever dies"
 ACCOUNTS = [f"account:{name}" for name in ("ann", "ben", "cleo", "dan", "eve")]
@@ -40,7 +40,10 @@ def tell(stage: Stage) -> None:
             f"\nNow {TELLERS} tellers move money with kv.transaction(...), and an auditor adds up all "
             "accounts."
         )
-        stage.say("Meanwhile nodes are killed that own accounts and coordinate transactions:")
+        stage.say(
+            "Meanwhile nodes are killed that own accounts and coordinate transactions:",
+            screen="overview",
+        )
         stop = Event()
         with ThreadPoolExecutor(TELLERS + 1) as pool:
             try:
@@ -58,7 +61,7 @@ def kill_in_turn(stage: Stage, client: Client) -> None:
     owners = dict.fromkeys(node for account in ACCOUNTS[:2] for node in stage.owners(account))
     for victim in list(owners)[:KILLS]:
         stage.kvctl("fault", "kill", victim, "--yes")
-        time.sleep(AWAY_S)
+        viewer.sleep(AWAY_S)
         stage.claim(f"money moves while {victim} is dead", money_moves(stage, client))
         stage.kvctl("fault", "restart", victim)
         stage.claim(f"{victim} is back", stage.wait("all nodes up", stage.all_up))
@@ -98,6 +101,7 @@ def teller(client: Client, seed: int, stop: Event) -> Counter[str]:
     rng, outcomes = Random(seed), Counter()
     with client:
         while not stop.is_set():
+            viewer.rest()
             try:
                 transfer(client, *rng.sample(ACCOUNTS, 2), rng.randint(1, 20))
                 outcomes["done"] += 1
@@ -125,6 +129,7 @@ def audit(client: Client, stop: Event) -> Counter[int]:
     totals = Counter()
     with client:
         while not stop.wait(AGAIN_S):
+            viewer.rest()
             with suppress(KvError):  # a snapshot that fails shows nothing
                 totals[total(client)] += 1
     return totals

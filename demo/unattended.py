@@ -57,7 +57,7 @@ def redis_cli(stage: Stage, *lines: str) -> None:
     with closing(Guest(next(d["address"] for d in doors if d["protocol"] == "redis"))) as guest:
         guest.ask(f"SELECT {SHOP}")
         for line in lines:
-            stage.say(f"redis[{SHOP}]> {line}\n  {guest.ask(line)}")
+            stage.detail(f"redis[{SHOP}]> {line}\n  {guest.ask(line)}")
 
 
 def fill(stage: Stage, shop: Client) -> None:
@@ -80,7 +80,9 @@ def lose_node(stage: Stage, client: Client) -> None:
     """Kill a node for good, and only watch."""
     members = client.admin.ring().members
     dead = members[-1].id
-    stage.say(f"\nThe host of {dead} dies. Nobody types a command after this one.")
+    stage.say(
+        f"\nThe host of {dead} dies. Nobody types a command after this one.", screen="overview"
+    )
     stage.kvctl("fault", "kill", dead, "--yes")
     stage.wait(
         "its replacement", lambda: all(n["id"] != dead for n in stage.status()["nodes"]), WITHIN_S

@@ -3,7 +3,7 @@ what they saw.
 
 Promises: the history is judged by the checker of `kvctl scenario` and `kvctl simulate`; what could
 not be judged is no pass. Never: touches a story's keys, or disturbs what a story counts: it rests
-when asked to.
+when asked to, and during a pause.
 """
 
 from __future__ import annotations
@@ -22,10 +22,17 @@ from kvnode.sim.cases.report import CaseReport
 from kvnode.sim.judge.check import Violation
 from kvnode.sim.workloads.native import Clients, conclude
 
-SEED, LASTS_MS = 1, 600_000
+from .viewer import viewer
+
+SEED, LASTS_MS = 1, 1_200_000
 LOAD = Load(clients=4, keys=20, rate=25, scans=0, value_bytes=32, single=False, via=AN_OWNER)
 PREFIX = "witness:"
 LOOK_S, STOPS_WITHIN_S, CONVERGES_WITHIN_S = 0.1, 15.0, 60.0
+
+
+def _finish_requests(ground: LiveGround) -> None:
+    while ground.clients.waiting:
+        ground.client.admin.pump().turn(LOOK_S)
 
 
 class Witness:
@@ -58,6 +65,7 @@ class Witness:
     @contextmanager
     def rest(self) -> Iterator[None]:
         """Nothing of the witness's is under way in here."""
+        viewer.rest()  # until then the thread would not notice
         self._awake.clear()
         self._rests.set()
         self._resting.wait(STOPS_WITHIN_S)
@@ -101,10 +109,14 @@ class Witness:
         while not self._over.is_set():
             ground.run_until(lambda: self._over.is_set() or self._rests.is_set(), LOOK_S)
             if self._rests.is_set():
-                while ground.clients.waiting:
-                    ground.client.admin.pump().turn(LOOK_S)
+                _finish_requests(ground)
                 self._resting.set()
-                self._awake.wait()
+                with ground.clock_stopped():
+                    self._awake.wait()
+            elif viewer.is_paused:
+                _finish_requests(ground)
+                with ground.clock_stopped():
+                    viewer.rest()
         if self._abandoned:
             return
         clients.stop()

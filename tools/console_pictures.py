@@ -23,7 +23,7 @@ from kvctl import Client, KvError
 from kvctl.cli.programs.dashboard import live_console
 from kvctl.cli.programs.demo import story_console
 from kvctl.console.app import Console
-from kvctl.console.film import FilmConsole
+from kvctl.console.player import PlayerConsole
 from kvctl.console.story import Story
 from kvctl.local import cluster as local
 from kvctl.target import named_target
@@ -88,7 +88,8 @@ class Session:
 
 async def take_film(kvctl: Kvctl, directory: Path) -> None:
     """The README's animation: `kvctl demo film`, as a viewer sees it."""
-    with closing(Story("film")) as story, story_console(story, FilmConsole, readonly=False) as app:
+    with closing(Story("demo", "film")) as story, story_console(story, PlayerConsole) as app:
+        app.caption_rows = 1
         async with app.run_test(size=FILM_SIZE) as pilot:
             session = Session(kvctl, app, pilot, directory)
             frames = []

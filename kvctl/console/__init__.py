@@ -30,8 +30,8 @@ completion.py     what can follow in a typed command
 keyqueue.py       delivers keys one at a time
 terminal.py       reads the terminal, whatever it sends
 ending.py         signals, and the terminal after them
-story.py          a demo that runs beside the console
-film.py           the console that shows the film, with captions
+story.py          the process of the film, a demo or a scenario
+player.py         the console that plays such a story, with captions
 labconsole.py     the console with the lesson of a lab
 web.py            the console in a browser; its page is in `browser`
 """

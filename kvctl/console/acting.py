@@ -14,7 +14,6 @@ from collections.abc import Mapping
 from contextlib import nullcontext, suppress
 from functools import partial
 from time import monotonic
-from typing import TYPE_CHECKING
 
 from textual import events, work
 from textual.css.query import NoMatches
@@ -44,9 +43,6 @@ from kvnode.protocol.events import (
 from kvnode.protocol.faultkinds import KILL, LOSE_WRITES, PARTITION
 from kvnode.protocol.rules import Role
 
-if TYPE_CHECKING:
-    from kvctl.console.story import Story
-
 CHECKED_S = 3.0
 """How long the result of a dry run counts."""
 ISOLATED_FOR = "5m"
@@ -64,11 +60,10 @@ class ActingApp(KeyInputApp):
         feed: Feed,
         *,
         readonly: bool,
-        story: Story | None,
         runner: Runner,
         traffic: Traffic | None,
     ) -> None:
-        super().__init__(feed, readonly=readonly, story=story)
+        super().__init__(feed, readonly=readonly)
         self.runner = runner
         self.traffic = traffic
         self.state.db = runner.target.db if runner.target else 0

@@ -51,7 +51,6 @@ from kvnode.config import DATABASES
 from kvnode.protocol.rules import Role
 
 if TYPE_CHECKING:
-    from kvctl.console.story import Story
     from kvctl.local.cluster import Cluster
 
 PERMISSIONS_S = 15.0
@@ -77,18 +76,15 @@ class Console(ActingApp):
         runner: Runner | None = None,
         asker: Asker | None = None,
         cluster: Cluster | None = None,
-        story: Story | None = None,
         commands: Commands | None = None,
         traffic: Traffic | None = None,
     ) -> None:
         """`runner` runs commands and `asker` sends questions to the cluster. `cluster` is set for a
-        cluster on this machine, whose logs can be read; `story` for a demo that runs at the same
-        time. `commands` names the words that can follow in a kvctl command. `traffic` runs a
+        cluster on this machine, whose logs can be read.
+        `commands` names the words that can follow in a kvctl command. `traffic` runs a
         load; without it the console offers none.
         """
-        super().__init__(
-            feed, readonly=readonly, story=story, runner=runner or Runner(), traffic=traffic
-        )
+        super().__init__(feed, readonly=readonly, runner=runner or Runner(), traffic=traffic)
         for name, page in SCREENS.items():
             self.add_mode(name, partial(page, self))
         self.cluster = cluster
@@ -150,15 +146,15 @@ class Console(ActingApp):
         self._close_subpages()
 
     def show_screen(self, screen: str) -> None:
-        """Open a screen for a lesson or the film, as typed after a colon, in place of this one."""
+        """Open a screen for a lesson or a story, in place of this one. It never runs a command."""
         self._close_subpages()
         if isinstance(self.screen, Page):
             self.screen.reset()
         word, _, key = screen.partition(" ")
         if word == "key":  # both are about the replicas
             self.push_screen(KeyPage(self, os.fsencode(key), replicas=True))
-        else:
-            self.command(screen)
+        elif not self._open_screen(screen):
+            self.say(f"there is no screen {screen!r}", "warn")
 
     def _close_subpages(self) -> None:
         while len(self.screen_stack) > 1:
@@ -270,15 +266,14 @@ class Console(ActingApp):
         except KvError as error:
             self.say(problem_text(error), "bad")
 
-    def _command(self, text: str) -> None:
+    def _open_screen(self, text: str) -> bool:
+        """Open a screen, perhaps with a filter, or a key or a node. False if the text names none."""
         word, _, rest = text.partition(" ")
         if rest[:1] in ("", "/"):
             word = next(
                 (t.name for t in keymap.SCREEN_TABS if t.label.lower() == word.lower()), word
             )
-        if word in ("q", "quit", "exit"):
-            self.exit()
-        elif word in SCREENS and not rest:
+        if word in SCREENS and not rest:
             self.action_go(word)
         elif word in SCREENS and rest.startswith("/"):
             self.action_go(word)
@@ -288,10 +283,20 @@ class Console(ActingApp):
             self.call_after_refresh(self._filter, rest[1:])
         elif word == "key" and rest:
             self.push_screen(KeyPage(self, rest.encode("utf-8", "surrogateescape")))
-        elif word == "item" and rest.strip():
-            self.push_screen(ItemPage(self, *typed_action(text).argv[1:]))
         elif word == "node" and rest and self.view.row(rest) is not None:
             self.push_screen(NodePage(self, rest))
+        else:
+            return False
+        return True
+
+    def _command(self, text: str) -> None:
+        if self._open_screen(text):
+            return
+        word, _, rest = text.partition(" ")
+        if word in ("q", "quit", "exit"):
+            self.exit()
+        elif word == "item" and rest.strip():
+            self.push_screen(ItemPage(self, *typed_action(text).argv[1:]))
         elif word == "help" and not rest:
             self.action_help()
         elif word == "table" and rest.strip():

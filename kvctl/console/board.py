@@ -60,7 +60,7 @@ class Board(Protocol):
 
     @property
     def story_lines(self) -> list[Line]:
-        """What the story that runs beside the console has told last; empty without one."""
+        """The captions of a story that the console plays; empty without one."""
         ...
 
     def now_ms(self) -> int:

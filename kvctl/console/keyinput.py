@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING
 
 from textual import events
 from textual.binding import Binding
@@ -28,9 +27,6 @@ from kvctl.console.widgets.dialogs import Confirm, TextDialog
 from kvctl.console.widgets.editor import EDITOR_BYTES_MAX, ValueEditor
 from kvctl.console.widgets.prompt import LineInput
 from kvctl.operate.editing import UNSAFE
-
-if TYPE_CHECKING:
-    from kvctl.console.story import Story
 
 PASTED_LINE_CHARS_MAX = 12_000
 
@@ -59,8 +55,8 @@ def default_keys() -> dict[str, str]:
 class KeyInputApp(ViewingApp):
     """Queues the keys, and knows their bindings."""
 
-    def __init__(self, feed: Feed, *, readonly: bool, story: Story | None) -> None:
-        super().__init__(feed, readonly=readonly, story=story)
+    def __init__(self, feed: Feed, *, readonly: bool) -> None:
+        super().__init__(feed, readonly=readonly)
         self._keys = default_keys()
         """The keys of all actions, by their ids."""
         self._turns = KeyQueue(self, self._deliver, self._takes_keys)

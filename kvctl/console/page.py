@@ -231,7 +231,7 @@ class Page(Screen[None], Cached):
             story = self.query_one("#story", Text)
             caption = self.board.story_lines
             story.display = bool(caption)
-            story.set_class(len(caption) > 1, "film")
+            story.styles.height = len(caption)
             story.show(caption)
             self.show(view, now_ms)
             self._leave_bare_table()

@@ -1,7 +1,6 @@
-"""A story of `kvctl demo` that runs in a process of its own while the console shows its cluster.
+"""The film, a demo or a scenario, in a process of its own, while the console shows its cluster.
 
-Promises: the story runs exactly as it does without the console; its lines appear as messages and
-events; all its output is printed when the console closes. Never: leaves the story's cluster
+Promises: all its output is kept, for the time after the console. Never: leaves the story's cluster
 running.
 """
 
@@ -29,7 +28,8 @@ END_S = 30.0
 class Story:
     """The process of a story, and its output."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, *words: str) -> None:
+        """`words` are those of the kvctl command that tells the story."""
         self.directory = Path(tempfile.mkdtemp(prefix="kvctl-tour-"))
         self.home = self.directory / "home"
         self.home.mkdir()
@@ -42,7 +42,7 @@ class Story:
         }
         with self._log.open("wb") as log:
             self._process = subprocess.Popen(  # noqa: S603 -- our own command
-                [sys.executable, "-m", "kvctl", "demo", name],
+                [sys.executable, "-m", "kvctl", *words],
                 env=env,
                 stdin=subprocess.PIPE,
                 bufsize=0,
@@ -86,7 +86,7 @@ class Story:
                 yield line.rstrip()
 
     def reply(self, text: str) -> None:
-        """Let a story go on that waits after a cue."""
+        """Send a line of `scenarios/cues.py` to the story."""
         assert self._process.stdin is not None
         with suppress(BrokenPipeError):  # `over` says so
             self._process.stdin.write(f"{text}\n".encode())
@@ -101,29 +101,14 @@ class Story:
         lines = self._log.read_text("utf-8", "replace").splitlines()
         return [line for line in lines if cue_in(line) is None]
 
-    def finish(self) -> int:
-        """Print all output of the story until it ends. Returns its exit code."""
-        printed = 0
-        while True:
-            over = self.over
-            with self._log.open("rb") as log:
-                log.seek(printed)
-                raw = log.read()
-            sys.stdout.write(raw.decode("utf-8", "replace"))
-            sys.stdout.flush()
-            printed += len(raw)
-            if over:
-                return self._process.wait()
-            time.sleep(LOOK_S)
-
     def close(self) -> None:
         """End the story as Ctrl-C would, so that it also stops its cluster."""
+        if self._process.stdin is not None:
+            self._process.stdin.close()  # this ends a pause, for which its clients would wait
         if not self.over:
             self._process.send_signal(signal.SIGINT)
             try:
                 self._process.wait(END_S)
             except subprocess.TimeoutExpired:
                 self._process.kill()
-        if self._process.stdin is not None:
-            self._process.stdin.close()
         shutil.rmtree(self.directory, ignore_errors=True)

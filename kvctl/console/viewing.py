@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import contextlib
 from time import monotonic
-from typing import TYPE_CHECKING
 
 from textual.app import ScreenStackError
 from textual.message import Message
@@ -20,14 +19,8 @@ from kvctl.console.page import Page
 from kvctl.console.terminalapp import TerminalApp
 from kvctl.console.text.status import State
 from kvctl.console.widgets.tones import Line, clean
-from kvnode.protocol.events import (
-    DEMO_STEP,
-)
 from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.requests import Event
-
-if TYPE_CHECKING:
-    from kvctl.console.story import Story
 
 TICK_S = 1.0
 QUIET_MS = 1_400
@@ -53,16 +46,14 @@ class NewView(Message):
 class ViewingApp(TerminalApp):
     """Receives views, and has the page on top show them."""
 
-    def __init__(self, feed: Feed, *, readonly: bool, story: Story | None) -> None:
+    def __init__(self, feed: Feed, *, readonly: bool) -> None:
         super().__init__()
         self.feed = feed
-        self.story = story
         self.view = ClusterView()
         self.state = State(readonly=readonly or feed.replay is not None)
         self.state.recording, self.state.since_ms = feed.recording, feed.now_ms()
         self._said: Line = ()
         self._said_until = 0.0
-        self._told = ""
         self._noted = 0
         self.journal: list[Event] = []
         """What was done in this console, as events."""
@@ -86,7 +77,6 @@ class ViewingApp(TerminalApp):
     def on_new_view(self, message: NewView) -> None:
         """Show a new view, unless the display is paused."""
         self.state.notice = self.feed.notice
-        self._read_story()
         if not self.state.held or self.feed.replay is not None:
             self.view = message.view
         self._renew()
@@ -125,13 +115,13 @@ class ViewingApp(TerminalApp):
 
     @property
     def story_lines(self) -> list[Line]:
-        """What the story that runs beside the console has told last; empty without one."""
-        return [((" " + self._told, "accent"),)] if self._told else []
+        """The captions of a story that the console plays; empty without one."""
+        return []
 
-    def add_event(self, occurrence: Occurrence, node: str = "console") -> None:
+    def add_event(self, occurrence: Occurrence) -> None:
         """Add something that happened in this console to the events."""
         self._noted += 1
-        event = occurrence.event(self._noted, self.now_ms(), node)
+        event = occurrence.event(self._noted, self.now_ms(), "console")
         self.journal = [*self.journal, event][-JOURNAL_EVENTS_MAX:]
 
     def all_events(self) -> list[Event]:
@@ -141,16 +131,6 @@ class ViewingApp(TerminalApp):
         return sorted(
             (*self.view.events, *self.journal), key=lambda e: (e.wall_ms, e.node, e.number)
         )
-
-    def _read_story(self) -> None:
-        """Show what the story has printed since the last view."""
-        if self.story is None:
-            return
-        for line in self.story.news():
-            self.add_event(DEMO_STEP(narration=line), "demo")
-            self._told = line
-        if self.story.over:
-            self.state.notice = "the demo has ended: press q to close the console and print it"
 
     def action_hold(self) -> None:
         """Pause or resume the display."""

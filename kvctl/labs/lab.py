@@ -29,19 +29,15 @@ from msgspec import Struct
 
 from kvctl.labs.facts import SIGNATURES
 from kvctl.labs.script import CommandCheck, LabError, ScriptLine, ScriptReader, Template, Until
+from kvctl.scenarios.cues import SCREENS
 from kvnode.config import Settings
 from kvnode.config.tomlfile import TomlError, convert, nearest, parse_toml
 
 NODES_MAX, STEPS_MAX, LINES_MAX = 12, 50, 50
 LETTERS = "abcdef"
 """The names of the choices of a step."""
-SCREENS = (
-    "overview", "ring", "nodes", "hints", "repair", "faults", "events", "plots", "keys", "plan",
-    "activity", "queues", "play", "gossip", "vnodes", "databases", "largest", "compare",
-)  # fmt: skip
-"""The screens that a step can open by their names alone."""
 SCREENS_OF = ("key", "node")
-"""Those that take one more word."""
+"""The screens that take one more word."""
 
 
 class ChoiceTable(Struct, frozen=True, kw_only=True):

@@ -14,7 +14,8 @@ tools.py        conversions, backups, restores and scripts on a simulated cluste
 schedule.py     the backup service there
 sandbox.py      a temporary home in which the commands of a demo or a lab run
 abridged.py     their output, without ids and timestamps
-cues.py         what the script of the film tells the console
+cues.py         what the film, a demo or a scenario tells the console
+tradeoffs.py    the scenarios that compare R, W and the modes, and what their results must show
 verdict.py      the result, as text and as JSON
 """
 
@@ -23,10 +24,12 @@ from __future__ import annotations
 from pathlib import Path
 
 from kvctl.client.errors import Invalid, KvError
+from kvctl.scenarios import tradeoffs
+from kvctl.scenarios.cues import screen_problem
 from kvnode.config.tomlfile import TomlError, read_text
 from kvnode.sim.cases.scenario import Scenario, ScenarioWrong, parse
 
-__all__ = ["NoScenario", "Scenario", "load", "shipped"]
+__all__ = ["NoScenario", "Scenario", "built_in_text", "load", "shipped"]
 
 HERE = Path(__file__).parent
 
@@ -42,16 +45,25 @@ def shipped() -> dict[str, Scenario]:
     return {path.stem: load(str(path)) for path in sorted(HERE.glob("*.toml"))}
 
 
+def built_in_text(name: str) -> str:
+    """The file of a scenario that comes with kvctl. Raises `NoScenario`."""
+    if name in tradeoffs.CELLS:
+        return tradeoffs.CELLS[name].text
+    if name not in {path.stem for path in HERE.glob("*.toml")}:
+        raise NoScenario(f"there is no scenario {name!r}", "kvctl scenario ls")
+    return read_text(HERE / f"{name}.toml")
+
+
 def load(name: str) -> Scenario:
     """Read a scenario, by its file or its name. Raises `NoScenario` or `Invalid`."""
-    path = Path(name) if "/" in name or name.endswith(".toml") else HERE / f"{name}.toml"
-    if path.exists() and not path.is_file():
+    path, is_file = Path(name), "/" in name or name.endswith(".toml")
+    if is_file and path.exists() and not path.is_file():
         raise Invalid(
             f"{name} is {'a directory' if path.is_dir() else 'not a regular file'}: name a TOML file"
         )
-    if not path.is_file():
+    if is_file and not path.is_file():
         raise NoScenario(f"there is no scenario {name!r}", "kvctl scenario ls")
     try:
-        return parse(read_text(path))
+        return parse(read_text(path) if is_file else built_in_text(name), screen_problem)
     except (TomlError, ScenarioWrong) as error:
         raise Invalid(f"{name}: {error}") from error

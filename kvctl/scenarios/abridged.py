@@ -14,7 +14,8 @@ from kvctl.output import aligned
 HIDDEN_COLUMNS = {"ID", "SINCE", "AT", "PID", "PLAN", "CONTEXT", "TOOK_MS"}
 _TIMESTAMP = r"\d{4}-\d\d-\d\dT[\d:.]+Z"
 _NOISE = re.compile(
-    rf"(,? at|  )? ?{_TIMESTAMP}|  digest \S+|(?<=^Plan) [0-9a-f]{{12}}|(?<=^  )[0-9a-f]{{16}}  "
+    rf"(,? at|  )? ?{_TIMESTAMP}|  digest \S+|(?<=^Plan) [0-9a-f]{{12}}"
+    r"|(?:(?<=Z  )|(?<=^  ))[0-9a-f]{16}  "
 )
 _CONTEXT = re.compile(r"\b(c1\.[\w-]{6})[\w-]{12,}")
 _HEADER = re.compile(r"[A-Z_ ]+")

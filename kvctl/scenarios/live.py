@@ -13,7 +13,8 @@ what a disk held.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from random import Random, SystemRandom
 
@@ -146,6 +147,13 @@ class LiveGround(Ground):
     def now(self) -> Tenths:
         """The time since the case began, in the unit of the timeline."""
         return START + int((time.monotonic() - self._began) * 10_000)
+
+    @contextmanager
+    def clock_stopped(self) -> Iterator[None]:
+        """Leave the time of this block out of the case. No operation may be under way."""
+        stopped_at = time.monotonic()
+        yield
+        self._began += time.monotonic() - stopped_at
 
     def run_until(self, done: Callable[[], bool], within_s: float) -> bool:
         """Run the timeline and the network until `done()` is true.

@@ -52,8 +52,7 @@ def run_on_cluster(name: str, seed: int | None) -> Verdict:
     scenario = load(name)
     began = time.perf_counter()
     case = case_of(scenario, name, seed)
-    settings = f"repair_interval_ms = {case.repair_interval_ms}\n"
-    with temporary_cluster(case.nodes, case.n, settings) as (cluster, keep_because):
+    with temporary_cluster(case.nodes, case.n, node_settings(case)) as (cluster, keep_because):
         report = run_live(case, cluster, Machines(cluster))
         verdict = _verdict(scenario, case, report, "cluster", time.perf_counter() - began)
         if not verdict.passed:
@@ -80,6 +79,38 @@ def run_on(cluster: Cluster, name: str, seed: int | None) -> Verdict:
         suggest("cluster --yes --name {}", cluster.name),
         time.perf_counter() - began,
     )
+
+
+def run_watched(
+    cluster: Cluster, name: str, seed: int | None, prepare: Callable[[LiveGround], None]
+) -> Verdict:
+    """Run a scenario on a temporary cluster that a console shows, with faults that it can see."""
+    scenario = load(name)
+    began = time.perf_counter()
+    case = case_of(scenario, name, seed)
+    report = run_live(case, cluster, GuardedMachines(cluster), prepare=prepare)
+    return _verdict(scenario, case, report, "cluster", time.perf_counter() - began)
+
+
+def node_settings(case: Case) -> str:
+    """The configuration file of a case's temporary nodes."""
+    return f"repair_interval_ms = {case.repair_interval_ms}\n"
+
+
+def live_seed(name: str, seed: int | None) -> int:
+    """The seed of a scenario that real nodes can run. Raises what `load` raises, and `Invalid`."""
+    case = case_of(load(name), name, seed)
+    _require_fixed_members(case)
+    return case.seed
+
+
+def _require_fixed_members(case: Case) -> None:
+    """Raise `Invalid` for a case that real nodes cannot run."""
+    if case.changes:
+        raise Invalid(
+            "the scenario adds or removes nodes, which only the simulator supports",
+            "--on sim",
+        )
 
 
 def outline(name: str, seed: int | None) -> tuple[str, list[str]]:
@@ -130,21 +161,15 @@ def run_live(
     cluster: Cluster,
     machines: Machines,
     prefix: str = "",
-    tell: Callable[[LiveGround], None] | None = None,
+    prepare: Callable[[LiveGround], None] = lambda ground: None,
 ) -> CaseReport:
-    """Run a case on real processes, and call `tell` in every second of it. Raises `Invalid`."""
-    if case.changes:
-        raise Invalid(
-            "the scenario adds or removes nodes, which only the simulator supports",
-            "--on sim",
-        )
+    """Run a case on real processes. `prepare` may add to its timeline. Raises `Invalid`."""
+    _require_fixed_members(case)
     with closing(cluster.client()) as client:
         client.admin.dated([node.name for node in cluster.spec.nodes])
         ground = LiveGround(client, case, prefix)
         clients, striker = Clients(ground, case), Striker(ground, machines, case.faults)
-        if tell is not None:
-            for second in range(case.lasts_ms // 1_000):
-                ground.timeline.at(START + tenths(second * 1_000), tell, ground)
+        prepare(ground)
         try:
             # After the end of the case its clients ask for nothing more, and every request that
             # they

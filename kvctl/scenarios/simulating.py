@@ -12,10 +12,12 @@ import os
 import signal
 import time
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import TypeVar
 
 from msgspec import Struct
 
@@ -32,6 +34,8 @@ from kvnode.sim.presets import draw
 from kvnode.sim.runner import run_case
 from kvnode.sim.world.timeline import Tell
 
+Input = TypeVar("Input")
+Result = TypeVar("Result")
 SIMULATED_GARBAGE = 200_000
 """New objects of a run after which Python looks for circles among them."""
 
@@ -120,12 +124,18 @@ def run_one(seed: int, wanted: Wanted) -> Verdict:
 
 def run_all(seeds: Iterable[int], wanted: Wanted, jobs: int) -> Iterator[Verdict]:
     """Simulate all seeds, and yield their verdicts in order."""
-    seeds = list(seeds)
-    if jobs == 1 or len(seeds) == 1:
-        yield from (_run_next(seed, wanted) for seed in seeds)
+    return on_all_cores(partial(run_one, wanted=wanted), list(seeds), jobs)
+
+
+def on_all_cores(
+    simulate: Callable[[Input], Result], inputs: Sequence[Input], jobs: int
+) -> Iterator[Result]:
+    """Run one simulation for each input in so many processes, and yield the results in order."""
+    if jobs == 1 or len(inputs) == 1:
+        yield from (_run_next(simulate, each) for each in inputs)
         return
     with ProcessPoolExecutor(
-        min(jobs, len(seeds)),
+        min(jobs, len(inputs)),
         mp_context=multiprocessing.get_context("fork"),
         initializer=_begin,
         initargs=(os.getpid(),),
@@ -133,7 +143,7 @@ def run_all(seeds: Iterable[int], wanted: Wanted, jobs: int) -> Iterator[Verdict
         try:
             # A worker that has just been forked would take a signal for its parent, with a traceback.
             signal.pthread_sigmask(signal.SIG_BLOCK, ENDS)
-            verdicts = deque(pool.submit(_run_next, seed, wanted) for seed in seeds)
+            verdicts = deque(pool.submit(_run_next, simulate, each) for each in inputs)
             signal.pthread_sigmask(signal.SIG_UNBLOCK, ENDS)
             while verdicts:
                 yield verdicts.popleft().result()
@@ -145,8 +155,8 @@ def run_all(seeds: Iterable[int], wanted: Wanted, jobs: int) -> Iterator[Verdict
             raise
 
 
-def _run_next(seed: int, wanted: Wanted) -> Verdict:
-    """Simulate a seed, and give back the memory of its world, which is one large circle.
+def _run_next(simulate: Callable[[Input], Result], given: Input) -> Result:
+    """Run a simulation, and give back the memory of its world, which is one large circle.
 
     A run makes many objects and few circles among them. To look for those meanwhile, as often as Python
     does by itself, would cost a tenth of it.
@@ -154,7 +164,7 @@ def _run_next(seed: int, wanted: Wanted) -> Verdict:
     usual = gc.get_threshold()
     gc.set_threshold(SIMULATED_GARBAGE, *usual[1:])
     try:
-        return run_one(seed, wanted)
+        return simulate(given)
     finally:
         gc.set_threshold(*usual)
         gc.collect()

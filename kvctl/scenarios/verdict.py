@@ -95,6 +95,9 @@ class Verdict(Struct, frozen=True, kw_only=True):
             "outcomes": report.outcomes,
             "replay": None if self.passed else self.replay,
             "variations": report.variations,
+            "reads": judged.reads,
+            "get_mean_ms": judged.get_ms,
+            "put_mean_ms": judged.put_ms,
         }
 
     def _told(self, claims: set[str]) -> list[Json]:

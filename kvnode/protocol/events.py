@@ -24,7 +24,6 @@ KIND_LABELS = {
     "nonsense": "invalid",
     "outside": "join",
     "relieved": "load",
-    "story": "demo",
     "unread": "client",
     "unreadable": "checksum",
 }
@@ -605,4 +604,3 @@ CONSOLE_WRITE = _declare("console_write", "command", INFO, "{outcome}")
 CONSOLE_NEW_CLUSTER = _declare(
     "console_new_cluster", "command", INFO, "a new cluster of {nodes:node} answers here"
 )
-DEMO_STEP = _declare("demo_step", "story", INFO, "{narration}")

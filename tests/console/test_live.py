@@ -51,23 +51,6 @@ def loaded(kvctl: Kvctl, monkeypatch: pytest.MonkeyPatch) -> Iterator[Kvctl]:
         thread.join()
 
 
-@pytest.mark.slow
-@pytest.mark.timeout(300)
-def test_a_story_is_told_while_the_console_shows_it(kvctl: Kvctl, tmp_path: Path) -> None:
-    """The screen shows the output of the story, which is printed again at the end; the exit code is
-    that of the story.
-    """
-    command = [sys.executable, "-m", "kvctl", "demo", "quorum", "--dashboard"]
-    terminal = Tmux(tmp_path / "tmux", command, kvctl.env, (120, 36))
-    try:
-        terminal.wait(r"\d\d:\d\d demo .*demo", 40)
-        terminal.wait("VIEW ONLY")
-        terminal.press("q")
-        terminal.wait(r"(\d+) of \1 claims held[^$]*ended with 0", 60)
-    finally:
-        terminal.close()
-
-
 HEALTHY = r"5 up [^$]*READ-WRITE +all 256"
 """The overview when all nodes are up: the status line, and below it the answer."""
 

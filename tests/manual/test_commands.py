@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 import pytest
+from kvctl_demo import STORIES
 
 from tests.manual.pages import (
     FENCE,
@@ -25,8 +26,10 @@ from tests.manual.pages import (
 PROGRAM = r"(?:kvctl|kvnode|redis-cli)"
 CHOSEN_BY_ARGUMENT = ("kvctl demo", "kvctl wait")
 """Commands whose argument says what is run, so that it is part of their name."""
+DEMO_AS_TEXT = "tests/live/test_demos.py::test_a_demo_keeps_its_claims_as_text"
+DEMO_IN_CONSOLE = "tests/live/test_demos.py::test_a_demo_plays_in_the_console"
 RUN_BY_OTHER_TESTS = {
-    "kvctl demo backup": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
+    "kvctl demo backup": DEMO_AS_TEXT,
     "kvctl demo bitrot": (
         "tests/live/test_bitrot.py::test_the_demo_damages_three_nodes_and_reads_every_key_back"
     ),
@@ -35,16 +38,20 @@ RUN_BY_OTHER_TESTS = {
         "::test_a_marked_directory_does_not_vote_while_its_only_witness_is_down"
     ),
     "kvctl demo film": "tests/live/test_film.py::test_a_pipe_gets_six_scenes_with_their_frames",
-    "kvctl demo tour": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
-    "kvctl demo merkle": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
-    "kvctl demo refill": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
-    "kvctl demo scale": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
-    "kvctl demo queue": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
-    "kvctl demo unattended": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
+    "kvctl demo tour": DEMO_AS_TEXT,
+    "kvctl demo merkle": DEMO_AS_TEXT,
+    "kvctl demo refill": DEMO_AS_TEXT,
+    "kvctl demo scale": DEMO_AS_TEXT,
+    "kvctl demo queue": DEMO_AS_TEXT,
+    "kvctl demo unattended": DEMO_AS_TEXT,
     "kvctl demo lock": "tests/apps/test_contended.py::test_the_demo_of_the_lock_keeps_its_claims",
     "kvctl demo dynamodb": "tests/apps/test_dynamodb.py::test_the_demo_keeps_its_claims",
-    "kvctl demo --dashboard": (
-        "tests/console/test_live.py::test_a_story_is_told_while_the_console_shows_it"
+    "kvctl demo tradeoffs": DEMO_AS_TEXT,
+    "kvctl demo --dashboard": DEMO_IN_CONSOLE,
+    "kvctl demo NAME --dashboard": DEMO_IN_CONSOLE,
+    "kvctl demo conflict --dashboard": DEMO_IN_CONSOLE,
+    "kvctl scenario run FILE --dashboard": (
+        "tests/live/test_demos.py::test_a_scenario_plays_with_its_captions"
     ),
     "kvctl --install-completion": (
         "tests/releases/test_deprecated.py::test_the_flags_of_completion_write_a_script_that_completes"
@@ -159,7 +166,9 @@ def test_the_other_tests_exist_and_name_their_command() -> None:
     """So that the list of exceptions does not outlive them."""
     for line, test in RUN_BY_OTHER_TESTS.items():
         file, name = test.split("::")
-        assert f"def {name}(" in read(file) and line.split()[-1] in read(file), test
+        word = line.split()[-1]
+        plays_all = test == DEMO_AS_TEXT and word in STORIES
+        assert f"def {name}(" in read(file) and (plays_all or word in read(file)), test
 
 
 def test_every_target_that_a_page_names_is_in_the_makefile() -> None:

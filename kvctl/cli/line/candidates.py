@@ -175,6 +175,7 @@ def stories(slot: Slot) -> list[Candidate]:
         *((name, module.TITLE) for name, module in STORIES.items()),
         ("tour", "most demos, one after another"),
         ("film", "a short film of the console"),
+        ("tradeoffs", "what R, W and the modes cost"),
     ]
 
 
@@ -204,6 +205,7 @@ def words(*choices: str) -> Callable[[Slot], list[Candidate]]:
 
 BY_NAME: dict[str, Callable[[Slot], list[Candidate]]] = {
     "scenario run file": scenarios,
+    "scenario show name": scenarios,
     "scenario run on": words("sim", "cluster"),
     "demo name": stories,
     "learn lab": labs,

@@ -385,6 +385,11 @@ EXAMPLES = {
     "scenario run": """
         kvctl scenario run everything
         kvctl scenario run everything --on cluster
+        kvctl scenario run split-writeable --dashboard
+    """,
+    "scenario show": """
+        kvctl scenario show split-writeable         # a file to copy, with captions and comments
+        kvctl scenario show tradeoffs-r1w1-slow
     """,
     "learn": """
         kvctl learn                                 # lists the labs
@@ -395,6 +400,8 @@ EXAMPLES = {
         kvctl demo                                  # lists the demos
         kvctl demo film
         kvctl demo hints
+        kvctl demo conflict --dashboard             # in the console, with captions
+        kvctl demo tradeoffs                        # stale reads, failures and latency by R and W
         kvctl demo partition --step                 # Enter runs the next command
     """,
     "dashboard": """

@@ -6,6 +6,7 @@ cluster can do.
     shell.py         `kvctl shell`; `prompt.py` is where its user types
     dashboard.py     the console in this terminal; `serve.py` shows it in a browser
     report.py        a recording of the console, as a page
+    tradeoffs.py     `kvctl demo tradeoffs`
     demo.py          stories that are told on a cluster of their own
     learn.py         labs: predict, try, and be told why
     scenario.py      faults and load from a file, with a verdict

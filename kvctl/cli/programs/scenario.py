@@ -6,6 +6,8 @@ command that repeats it. Never: breaks a cluster that it did not start without a
 
 from __future__ import annotations
 
+import os
+from operator import itemgetter
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -13,6 +15,7 @@ import typer
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import would
 from kvctl.cli.line.words import Usage
+from kvctl.cli.programs.dashboard import NoMouse, need_terminal
 from kvctl.effects import Destroys, Reads
 
 if TYPE_CHECKING:
@@ -26,8 +29,11 @@ def register(app: typer.Typer) -> None:
     """Add the group."""
     scenario = group("Run scripted workloads with faults, and check the results.")
     command(scenario, Reads(), "ls")(ls)
+    command(scenario, Reads(), "show")(show)
     effect = Destroys(
-        question="Run the scenario {0} on this cluster, with its load and its faults.", reports=True
+        question="Run the scenario {0} on this cluster, with its load and its faults.",
+        reports=True,
+        terminal=itemgetter("dashboard"),
     )
     command(scenario, effect, "run")(run)
     app.add_typer(scenario, name="scenario")
@@ -58,6 +64,26 @@ def ls(ctl: Ctl) -> None:
     ctl.show(View("scenario-ls", {"scenarios": lines}, table, lines))
 
 
+def show(
+    ctl: Ctl,
+    name: Annotated[
+        str, typer.Argument(metavar="NAME", show_default=False, help="A built-in scenario.")
+    ],
+) -> None:
+    """Print the file of a built-in scenario, to copy and change.
+
+    split-writeable has captions for --dashboard, and explains each part of the file.
+    """
+    from kvctl.output import Table, View
+    from kvctl.scenarios import built_in_text
+
+    text = built_in_text(name)
+    if ctl.form in ("json", "jsonl"):
+        ctl.show(View("scenario-show", {"name": name, "text": text}, Table((), ())))
+    else:
+        print(text, end="")
+
+
 def run(
     ctl: Ctl,
     file: Annotated[
@@ -67,9 +93,9 @@ def run(
         int | None, typer.Option(metavar="N", help="Use this seed, not the one in the file.")
     ] = None,
     on: Annotated[
-        str,
-        typer.Option("--on", metavar="WHERE", help="sim, or cluster for real nodes."),
-    ] = "sim",
+        str | None,
+        typer.Option("--on", metavar="WHERE", help="sim (the default), or cluster for real nodes."),
+    ] = None,
     name: Annotated[
         str | None,
         typer.Option(
@@ -78,10 +104,25 @@ def run(
     ] = None,
     yes: Yes = False,
     dry_run: DryRun = False,
+    dashboard: Annotated[
+        bool,
+        typer.Option(
+            "--dashboard", help="Play it in the console with its captions, on temporary real nodes."
+        ),
+    ] = False,
+    no_mouse: NoMouse = False,
 ) -> None:
-    """Run a scenario. Exits with 0 if it passes, and with 1 if it fails."""
+    """Run a scenario. Exits with 0 if it passes, and with 1 if it fails.
+
+    To write your own, begin with: kvctl scenario show split-writeable > mine.toml
+    """
     from kvctl.scenarios.running import outline, run_in_sim, run_on_cluster
 
+    if dashboard and (name is not None or on == "sim"):
+        flag = "--on sim" if name is None else "--name"
+        raise Usage(f"--dashboard plays on temporary real nodes, so it cannot be used with {flag}")
+    if on is None:
+        on = "sim"
     if on not in PLACES:
         raise Usage(f"--on must be {' or '.join(PLACES)}; not {on!r}")
     if seed is not None and not 0 <= seed < 1 << 62:
@@ -90,6 +131,8 @@ def run(
         raise Usage("--name is for --on cluster: a simulated cluster has no name")
     if dry_run:
         return _would(ctl, file, seed, name)
+    if dashboard:
+        raise typer.Exit(_play(ctl, file, seed, mouse=not no_mouse))
     if on == "sim":
         verdict = run_in_sim(file, seed)
     elif name is None:
@@ -97,11 +140,32 @@ def run(
         verdict = run_on_cluster(file, seed)
     else:
         verdict = _run_on(ctl, file, seed, name, yes=yes)
+    _report(ctl, verdict)
+    if not verdict.passed:
+        raise typer.Exit(1)
+    return None
+
+
+def _report(ctl: Ctl, verdict: Verdict) -> None:
     ctl.show(_view(verdict))
     if not verdict.passed:
         ctl.note(verdict.explain())
-        raise typer.Exit(1)
-    return None
+
+
+def _play(ctl: Ctl, file: str, seed: int | None, *, mouse: bool) -> int:
+    """Open the console, which runs this command again as its story. Returns the exit code."""
+    from kvctl_demo import scenario
+    from kvctl_demo.stage import HOME
+
+    from kvctl.cli.programs.demo import play
+    from kvctl.scenarios.running import live_seed
+
+    if HOME in os.environ:
+        return int(scenario.play(file, seed, lambda verdict: _report(ctl, verdict)))
+    seed = live_seed(file, seed)
+    need_terminal()
+    flags = ("--dashboard", "--seed", str(seed), "-o", ctl.form)
+    return play("scenario", ("scenario", "run", *flags, "--", file), mouse=mouse)
 
 
 def _run_on(ctl: Ctl, file: str, seed: int | None, name: str, *, yes: bool) -> Verdict:
@@ -158,5 +222,7 @@ def _view(verdict: Verdict) -> View:
     else:
         rows += [("simulated", f"{report.sim_ms / 1000:.0f} s in {verdict.took_s:.1f} s")]
         rows += [("trace", report.trace_hash or "")]
+    means = (("get", judged.get_ms), ("put", judged.put_ms))
+    rows += [(f"mean latency of a {name}", f"{ms:g} ms") for name, ms in means if ms is not None]
     table = Table((f"SEED {verdict.seed}", ""), tuple(rows), below=PASSED * verdict.passed)
     return View("scenario-run", verdict.as_json(), table)

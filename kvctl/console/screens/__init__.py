@@ -18,6 +18,7 @@ evidence.py    a finding of the diagnosis, with its plots
 compare.py     the nodes side by side, and their links
 databases.py   the databases and tables to browse
 contexts.py    the clusters to switch to
+output.py      the commands of a demo, and what they printed
 vnodes.py      four ways to place the same keys
 """
 

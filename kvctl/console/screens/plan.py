@@ -284,10 +284,10 @@ def plan_lines(plan: Plan, planned: Cost, width: int) -> list[Line]:
         return [((f"staged: {staged}", "head"),), ((problem, "bad"),)]
     keys = moved_keys_lines(planned)
     _, share, amount, quorums, *_ = (line for line in plan_head(plan, planned) if line not in keys)
-    share = next((f"{share}: {text}" for text in keys if len(share + text) + 2 <= width), share)
     first: Line = ((f"staged: {staged}  ", "head"), (share, "bright"))
     return [
         *([first] if len(f"staged: {staged}  {share}") <= width else [first[:1], first[1:]]),
+        *((line,) for line in keys),
         (amount,),
         (quorums,),
         *((line,) for line in regroup_lines(plan, planned)[:2]),

@@ -18,13 +18,17 @@ seed are the same case. Never: runs anything, or knows on what it will be run.
     node = "n6"
     [expect]                                    # beside every promise there is, which always holds
     acked_percent_min = 90
+    [[caption]]                                 # for the console that plays it
+    at = "10s"
+    text = "n2 dies"
+    screen = "hints"
 """
 
 from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any, TypeVar
 
@@ -45,8 +49,10 @@ from kvnode.sim.cases.case import (
     RESHAPES,
     SHARES,
     Case,
+    Kind,
     Load,
     PlannedFault,
+    PlannedOp,
     RequestMix,
     Reshape,
     plan,
@@ -54,10 +60,11 @@ from kvnode.sim.cases.case import (
 from kvnode.sim.world.clock import derive
 
 Read = TypeVar("Read")
-_FAULT = re.compile(r"\s*\[\[\s*fault\s*\]\]")
 _WORDS = ("kind", "mode", "via", "node", "peer", "from", "to", "part")
 LASTS = "5s"
 NODES_MAX, SECONDS_MAX, OPS_MAX, FAULTS_MAX = 64, 86_400, 5_000_000, 100_000
+CAPTION_CHARS_MAX = 200
+"""A longer caption would not fit into three lines of 80 columns."""
 
 
 class ScenarioWrong(Exception):
@@ -70,6 +77,12 @@ class WorkloadTable(RequestMix, frozen=True, kw_only=True, forbid_unknown_fields
     mixed_counts: bool = True
     """In mode `eventual`: whether R and W of one and of all are used, too. Otherwise they are
     always a majority."""
+    r: int | None = None
+    w: int | None = None
+    """In mode `eventual`: the R of every get, and the W of every write. If only one is given, the
+    other is a majority."""
+    conditions: bool = True
+    """In mode `strong`: whether half of the writes have a condition, which may refuse them."""
     timeout: str = "2s"
 
 
@@ -106,6 +119,15 @@ class WantedChange(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     new: str = ""
 
 
+class Caption(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """One `[[caption]]`. It stands until the next one."""
+
+    at: str
+    text: str
+    screen: str = ""
+    """Empty to stay on the screen that is open."""
+
+
 class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """`[expect]`: what must come true, beside every promise."""
 
@@ -138,33 +160,46 @@ class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     fault: tuple[Break, ...] = ()
     change: tuple[WantedChange, ...] = ()
     expect: Expect = Expect()
+    caption: tuple[Caption, ...] = ()
 
 
-def parse(text: str) -> Scenario:
-    """The scenario in a text. Raises `ScenarioWrong`."""
+def parse(text: str, screen_problem: Callable[[str], str] = lambda screen: "") -> Scenario:
+    """The scenario in a text. Raises `ScenarioWrong`.
+
+    screen_problem: says why a caption cannot have a screen; empty if it can.
+    """
     try:
         raw = _words_in_lower_case(parse_toml(text))
     except TomlError as error:
         raise ScenarioWrong(str(error)) from error
-    listed = raw.pop("fault", [])
-    if not isinstance(listed, list):
-        raise ScenarioWrong("fault must be a list of tables: write [[fault]] above each one")
+    listed, captions = _pop_tables(raw, "fault", text), _pop_tables(raw, "caption", text)
     scenario = _read(raw, Scenario, "")
     # A default gives way to what the file says.
     if "quiet" not in raw and scenario.quiet > scenario.seconds:
         scenario = msgspec.structs.replace(scenario, quiet=scenario.seconds // 2)
     if "n" not in raw and scenario.n > scenario.nodes:
         scenario = msgspec.structs.replace(scenario, n=scenario.nodes)
-    lines = [number for number, line in enumerate(text.splitlines(), 1) if _FAULT.match(line)]
-    places = [f"fault {place}" for place in range(1, len(listed) + 1)]
-    if len(lines) == len(listed):
-        places = [f"line {line}, {place}" for line, place in zip(lines, places, strict=True)]
-    faults = tuple(_read(table, Break, where) for table, where in zip(listed, places, strict=True))
+    faults = tuple(_read(table, Break, where) for where, table in listed.items())
     scenario = msgspec.structs.replace(scenario, fault=faults)
     if problem := _problem(scenario):
         raise ScenarioWrong(problem)
-    case_of(scenario, "checked", places=places)  # faults are validated where they are drawn
-    return scenario
+    case_of(scenario, "checked", places=list(listed))  # faults are validated where they are drawn
+    return msgspec.structs.replace(
+        scenario, caption=_read_captions(captions, scenario, screen_problem)
+    )
+
+
+def _pop_tables(raw: dict[str, Any], name: str, text: str) -> dict[str, object]:
+    """Take the tables `[[name]]` out of a file, each under the words that say where it stands."""
+    listed = raw.pop(name, [])
+    if not isinstance(listed, list):
+        raise ScenarioWrong(f"{name} must be a list of tables: write [[{name}]] above each one")
+    header = re.compile(rf"\s*\[\[\s*{name}\s*\]\]")
+    lines = [number for number, line in enumerate(text.split("\n"), 1) if header.match(line)]
+    places = [f"{name} {place}" for place in range(1, len(listed) + 1)]
+    if len(lines) == len(listed):
+        places = [f"line {line}, {place}" for line, place in zip(lines, places, strict=True)]
+    return dict(zip(places, listed, strict=True))
 
 
 def _words_in_lower_case(raw: dict[str, Any]) -> dict[str, Any]:
@@ -239,9 +274,51 @@ def _problem(s: Scenario) -> str:
         return 'expectations of sides need workload.via = "any", or clients avoid the partition'
     if sided and {fault.kind for fault in s.fault} <= set(KINDS) - {"partition"}:
         return "expectations of sides need a partition"
-    if not s.about.strip() or any(unicodedata.category(c) in ("Cc", "Zl", "Zp") for c in s.about):
+    if not s.about.strip() or not _is_one_line(s.about):
         return "about must be one line that says what happens"
+    return _counts_problem(s)
+
+
+def _is_one_line(text: str) -> bool:
+    return not any(unicodedata.category(c) in ("Cc", "Zl", "Zp") for c in text)
+
+
+def _counts_problem(s: Scenario) -> str:
+    for name, count in (("r", s.workload.r), ("w", s.workload.w)):
+        if count is not None and s.workload.mode != "eventual":
+            return f"workload.{name} is for mode eventual: mode {s.workload.mode} uses majorities"
+        if count is not None and not 1 <= count <= s.n:
+            return f"workload.{name} must be 1..{s.n}, the number of replicas, not {count}"
     return ""
+
+
+def _read_captions(
+    tables: dict[str, object], scenario: Scenario, screen_problem: Callable[[str], str]
+) -> tuple[Caption, ...]:
+    """The captions in the order of their times. Raises `ScenarioWrong`."""
+    found: dict[int, Caption] = {}
+    for where, table in tables.items():
+        caption = _read(table, Caption, where)
+        at_ms, text = _named(f"{where}: at", caption.at), " ".join(caption.text.split())
+        if not 0 <= at_ms < scenario.seconds * 1_000:
+            problem = f"at {caption.at!r} is not within the {scenario.seconds} `seconds` of the run"
+        elif at_ms in found:
+            problem = f"another caption has the time {caption.at!r}"
+        elif not 0 < len(text) <= CAPTION_CHARS_MAX:
+            problem = f"text must have 1 to {CAPTION_CHARS_MAX} characters, not {len(text)}"
+        elif not _is_one_line(text + caption.screen):
+            problem = "text and screen must have no control characters"
+        else:
+            problem = caption.screen and screen_problem(caption.screen)
+        if problem:
+            raise ScenarioWrong(f"{where}: {problem}")
+        found[at_ms] = msgspec.structs.replace(caption, text=text)
+    return tuple(found[at_ms] for at_ms in sorted(found))
+
+
+def caption_ms(caption: Caption) -> int:
+    """When a caption appears."""
+    return _time(caption.at)
 
 
 # ---- to a case ---------------------------------------------------------------------------------
@@ -266,7 +343,11 @@ def case_of(
     lost = any(FAULT_KINDS[fault.kind].loses_data for fault in faults) or any(
         one.kind == "replace" for one in scenario.change
     )
-    single = load.mixed_counts and not lost
+    if lost and load.w == 1 < scenario.n:
+        raise ScenarioWrong(
+            "workload.w must be above 1 if a disk is lost: it may have the only copy"
+        )
+    single = load.mixed_counts and not lost and load.r is None and load.w is None
     mix = {name: getattr(load, name) for name in RequestMix.__struct_fields__}
     asked = Load(**mix, timeout_ms=_time(load.timeout), single=single)
     return Case(
@@ -276,10 +357,21 @@ def case_of(
         n=scenario.n,
         load=asked,
         lasts_ms=lasts_ms,
-        ops=plan(derive(seed, "operations"), asked, lasts_ms),
+        ops=_with_counts(plan(derive(seed, "operations"), asked, lasts_ms), load),
         faults=tuple(faults),
         repair_interval_ms=_time(scenario.repair_interval),
         changes=_changes(scenario),
+    )
+
+
+def _with_counts(ops: tuple[PlannedOp, ...], load: WorkloadTable) -> tuple[PlannedOp, ...]:
+    """The operations with the R and W of the file, and without conditions if it wants none."""
+    if not load.conditions:
+        ops = tuple(msgspec.structs.replace(op, condition="") for op in ops)
+    counts = {Kind.GET: load.r, Kind.PUT: load.w, Kind.DELETE: load.w}
+    return tuple(
+        msgspec.structs.replace(op, count=count) if (count := counts.get(op.kind)) else op
+        for op in ops
     )
 
 

@@ -68,6 +68,11 @@ class Judgement(Struct, frozen=True, kw_only=True):
     """The verdict on mode `strong`; None where it was not judged."""
     registers: int = 0
     """Registers whose histories were judged."""
+    reads: int = 0
+    """Gets of native clients that were answered."""
+    get_ms: float | None = None
+    put_ms: float | None = None
+    """The mean latency of native gets and writes that succeeded."""
 
     @property
     def passed(self) -> bool:
@@ -92,6 +97,9 @@ def combined(parts: Sequence[Judgement]) -> Judgement:
         max_siblings=max((part.max_siblings for part in parts), default=0),
         linearizable=None if undecided else all(ordered),
         registers=sum(part.registers for part in parts),
+        reads=sum(part.reads for part in parts),
+        get_ms=max((part.get_ms for part in parts if part.get_ms is not None), default=None),
+        put_ms=max((part.put_ms for part in parts if part.put_ms is not None), default=None),
     )
 
 

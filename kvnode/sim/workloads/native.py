@@ -164,6 +164,9 @@ def conclude(
         )
     )
     judgement.violations[:0] = ending.broken
+    gets = [call for call in asked if isinstance(call.result, Got)]
+    puts = [call for call in asked if isinstance(call.result, Written)]
+    judgement = replace(judgement, reads=len(gets), get_ms=_mean_ms(gets), put_ms=_mean_ms(puts))
     return CaseReport(
         seed=case.seed,
         judgement=judgement,
@@ -171,6 +174,11 @@ def conclude(
         faults=dict(sorted(faults.items())),
         sides=sides(case, asked),
     )
+
+
+def _mean_ms(calls: Sequence[Call]) -> float | None:
+    waits = [call.replied - call.invoked for call in calls if call.replied is not None]
+    return round(sum(waits) / len(waits) / 10, 1) if waits else None
 
 
 class NativeWorkload(Workload):

@@ -33,7 +33,7 @@ PATIENCE_S = 10.0
 CLOCKS = (
     "kvctl.console.acting.monotonic",
     "kvctl.console.viewing.monotonic",
-    "kvctl.console.film.monotonic",
+    "kvctl.console.player.monotonic",
     "textual._time.get_time",
     "textual.message_pump.time",
     "textual.widget.monotonic",

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
-from kvctl_demo.stage import HOME, Stage, own_ports
+from kvctl_demo.stage import HOME, Stage, own_ports, without_timer
+from kvctl_demo.viewer import Viewer
 
 from kvctl.scenarios.abridged import abridged
+from kvctl.scenarios.cues import PAUSED, RESUMED
 
 
 def test_a_step_waits_for_enter_but_never_while_a_fault_is_running_out(
@@ -51,3 +54,20 @@ def test_readers_get_no_ids_timestamps_or_long_contexts() -> None:
         '    Sx:1  "milk"',
         "next: kvctl put k v --context c1.AAAAAA…",
     ]
+
+
+def test_in_the_console_no_fault_ends_by_a_timer() -> None:
+    assert without_timer(("fault", "delay", "n2", "1s", "--for", "60s"))[-2:] == ("--for", "1d")
+    assert without_timer(("load", "--for", "60s"))[-1] == "60s"
+
+
+def test_the_clock_of_a_story_stands_still_during_a_pause(monkeypatch: pytest.MonkeyPatch) -> None:
+    """So a wait of the story does not time out while its writers rest."""
+    clock = SimpleNamespace(monotonic=lambda: now)
+    monkeypatch.setattr("kvctl_demo.viewer.time", clock)
+    viewer, seen = Viewer(), []
+    for at, message in ((10, PAUSED), (50, PAUSED), (100, RESUMED), (105, RESUMED)):
+        now = at
+        viewer.hear(message)
+        seen.append((viewer.now(), viewer.is_paused))
+    assert seen == [(10, True), (10, True), (10, False), (15, False)]

@@ -135,6 +135,7 @@ NOT_RUN = {
     "dashboard": "takes the terminal",
     "serve": "serves a page",
     "completion": "prints a script",
+    "scenario show": "prints a file",
     "help": "prints the help",
     "salvage": "needs a stopped node",
     "backup restore": "needs an empty cluster",
