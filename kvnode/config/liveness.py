@@ -66,6 +66,22 @@ FLAP_DELAY_MS, FLAPS_MAX, FLAP_FORGET_MS = 1_000, 10, 60_000
 """A node that went down k times (at most the second number) within the third is up again only after
 it has beaten for k times the first."""
 
+# ---- sickness (docs/internals/sickness.md) -----------------------------------------------------
+
+SICK_MS, SICK_FOR_MS = 500, 3_000
+"""A peer whose answers would take the first time is sick: a transaction needs four of them within its
+deadline. It stays sick for the second time, so that a fault which comes and goes counts as one."""
+
+LOSS_BEATS, LOSS_RECENT_BEATS, LOSSY_MS = 32, 8, 1_000
+"""A link is lossy if so many heartbeats have two gaps, one of them among the last few. Its answers are then
+reckoned to take this time."""
+
+BEHIND_MS = 350
+"""A node without a turn for so long is behind with its own work, and measures no link."""
+
+QUICK_RTT_MS = 50
+"""A shorter round trip tells the offset of a peer's clock, and so later the direction of a delay."""
+
 # ---- disks -------------------------------------------------------------------------------------
 
 ASK_DISK_MS = 200

@@ -46,6 +46,10 @@ NAMED_WITHIN_MS = 350
 OWNERS_FIRST_MS = 200
 """How long a write waits for enough owners before it counts the hint of a fallback."""
 
+LATE_OWNER_MS, LATE_AGAIN_MS = 600, 100
+"""A request in mode `eventual` that lacks its quorum after the first time asks fallbacks as well. While none
+is prompt, a put looks for one at intervals of the second."""
+
 FORWARDED_GRACE_MS = 20
 """How long after its deadline a forwarded request waits for the owner to say what became of it."""
 

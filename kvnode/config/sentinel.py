@@ -17,11 +17,18 @@ SENTINEL_FIRST_MS = 1_000
 SENTINEL_SETTLE_MS = 500
 """A new choice of another node stands for so long: what is known of that node may be older than it."""
 
+SENTINEL_STAYS_MS = 10_000
+"""A node that is named in place of a sick one is not passed over for its own disk or links within this time."""
+
+SENTINEL_WAITED_MS = 100
+"""A node that may lose its clients to another one drops a write that has waited so long, once its client has
+closed. A client that closes without waiting for replies is quicker, and one that times out is slower."""
+
 SENTINEL_HANDOVER_MS = 600
 """A stopping node serves on for at most so long, until no member names it."""
 
 SENTINEL_SWEEP_MS = 50
-"""How often a node that is cut off looks for subscribers and blocked commands to close."""
+"""How often an unfit node looks for waiting writes, and for subscribers and blocked commands to close."""
 
 SENTINEL_TOPICS_MAX = 128
 """Channels and patterns of one connection. A command that would add more is refused."""

@@ -650,6 +650,7 @@ class Node:
             incarnation=self.membership.incarnation,
             disk_id=self._local.disk_id,
             peers=self.membership.views(),
+            commit_wait_ms=int(self.membership.health.disk_ms),
             hints=self.hints.views(),
             needs_repair=len(self.differing),
             differences=self.differing.views(len(owned) or config.DIFFERENCES_TOLD),

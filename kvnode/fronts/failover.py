@@ -2,12 +2,16 @@
 go to another node. Most clients ask a Sentinel again only when their connection breaks.
 
 Promises: a command that was accepted gets its reply first, unless it is a blocking one that has found
-nothing. Never: closes a connection in mode `eventual`, or exists on a node without the Sentinel port.
+nothing. Never: closes a connection in mode `eventual` unless it is sick, or exists on a node without the
+Sentinel port.
 
     this node                              closes
     is cut off                             connections that it has refused, subscribers and blocked commands
     is cut off, and names nobody           also the subscribers of the Sentinel port
     refuses some, and names another node   connections that it has refused
+    is sick, and names another node        the same, and once all connections if it was named itself
+
+In each of these states, and before it says that it is sick, its waiting writes end with their clients' closes.
 """
 
 from __future__ import annotations
@@ -25,11 +29,15 @@ from kvnode.protocol.liveness import Named
 from kvnode.protocol.messages import Message
 from kvnode.protocol.notifications import Publication, Push, Topic, TopicKind
 from kvnode.protocol.redis.patterns import matches
-from kvnode.protocol.types import EVENTUAL, ClientId, Millis
+from kvnode.protocol.types import EVENTUAL, ClientId, Millis, NodeId
 
 
 class NamingState(Protocol):
     """What is needed of `core/liveness/naming.py`."""
+
+    @property
+    def me(self) -> NodeId:
+        """This node."""
 
     @property
     def named(self) -> Named | None:
@@ -45,7 +53,15 @@ class NamingState(Protocol):
 
     @property
     def is_passed_over(self) -> bool:
-        """Whether this node refuses some requests, and names another one."""
+        """Whether this node refuses or fails some requests, and names another one."""
+
+    @property
+    def is_sick(self) -> bool:
+        """Whether its disk or its links make another node the better one."""
+
+    @property
+    def may_lose_clients(self) -> bool:
+        """Whether clients that time out here may write again through another node."""
 
 
 class Failover:
@@ -55,8 +71,11 @@ class Failover:
         self._ports = ports
         self.naming = naming
         self._sentinel = sentinel
+        self._me = naming.me
         self._last_named: Named | None = None
         self._was_in_doubt = False
+        self._was_named = False
+        """Whether Sentinel ports may have sent clients here since they were last sent away."""
         self._sweep_at: Millis = 0
         self._ending: dict[PortClient, None] = {}
         """Connections that take no further command, and are closed after their last reply."""
@@ -75,16 +94,28 @@ class Failover:
             before, self._last_named = self._last_named, named
             if before is not None and before.address != named.address:
                 self._publish(self._sentinel.switch_messages(before, named))
+            self._was_named |= named.node == self._me
         was_in_doubt, self._was_in_doubt = self._was_in_doubt, self.naming.in_doubt
         if was_in_doubt and not self._was_in_doubt:
             self._answer_held()
-        if self.naming.cut_off and now >= self._sweep_at:
+        if now >= self._sweep_at:
             self._sweep_at = now + config.SENTINEL_SWEEP_MS
-            for client in self._ports.clients.values():
-                if _waits(client) and (client.port.protocol == REDIS or named is None):
-                    self._end(client)
+            if self.naming.may_lose_clients:
+                self._sweep(now)
         if self._ending:
             self._dismiss_answered()
+
+    def _sweep(self, now: Millis) -> None:
+        naming = self.naming
+        self._ports.interrupt_waiting(now, config.SENTINEL_WAITED_MS)
+        sends_all_away = self._was_named and naming.is_sick and naming.is_passed_over
+        if sends_all_away:
+            self._was_named = False
+        for client in self._ports.clients.values():
+            is_redis = client.port.protocol == REDIS
+            waits_in_vain = naming.cut_off and _waits(client) and (is_redis or naming.named is None)
+            if waits_in_vain or (sends_all_away and is_redis):
+                self._end(client)
 
     def _answer_held(self) -> None:
         for client in list(self._ports.clients.values()):
@@ -106,7 +137,10 @@ class Failover:
     def _end(self, client: PortClient) -> None:
         connection = client.desk.connection
         assert isinstance(connection, RedisConnection)
-        if connection.mode != EVENTUAL and client not in self._ending:
+        stays = connection.mode == EVENTUAL and not (
+            self.naming.is_sick and self.naming.is_passed_over
+        )
+        if not stays and client not in self._ending:
             connection.end()
             self._ending[client] = None
             self.counters["connections_sent_away"] += 1

@@ -80,6 +80,10 @@ class SentinelState(Struct, frozen=True, array_like=True, gc=False):
     unheard: Annotated[tuple[NodeId, ...], Meta(max_length=config.MEMBERS_MAX)] = ()
     fitness: Fitness = Fitness.UNFIT
     choice: NameChoice | None = None
+    unserved: Count | None = None
+    """The partitions that it cannot serve promptly; None if it is too old to say."""
+    is_sick: bool = False
+    """Whether only that lowers its `fitness`."""
 
 
 class Named(NamedTuple):
@@ -107,6 +111,25 @@ class SentinelView(Struct, frozen=True, kw_only=True):
     """Members, with this one."""
 
 
+HEALTH_PROTOCOL = 9
+Duration: TypeAlias = Wall
+
+
+class BeatHealth(Struct, frozen=True, array_like=True, gc=False):
+    """What a heartbeat tells one peer of the sender's disk, and of their link (docs/internals/sickness.md)."""
+
+    disk_ms: Duration
+    """How long the sender's commits wait; 0 while they are quick."""
+    is_behind: bool
+    """Whether the sender is late with its own turns or sockets, so that the echo tells nothing."""
+    echo_ms: Wall
+    """The `steady_ms` of the peer's newest heartbeat that has come; 0 if none has."""
+    held_ms: Duration
+    """How long ago that came."""
+    lost_percent: Annotated[int, Meta(ge=0, le=100)]
+    """How many of the peer's last heartbeats have not come."""
+
+
 class Beat(Wire, frozen=True, tag=50):
     """A heartbeat."""
 
@@ -114,6 +137,7 @@ class Beat(Wire, frozen=True, tag=50):
 
     alive: Alive
     sentinel: SentinelState | None = None
+    health: BeatHealth | None = None
 
 
 class Gossip(Wire, frozen=True, tag=51):

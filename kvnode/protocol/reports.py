@@ -29,6 +29,22 @@ PINNED_WAL = "log_wal_pinned_bytes"
 """The bytes in the log's WAL that the last checkpoint could not copy, because of a reader."""
 
 
+class LinkView(Struct, frozen=True, array_like=True, gc=False):
+    """What a node has measured of its link with a peer, without the times in which it was behind itself."""
+
+    unheard_ms: int
+    """How long ago a heartbeat came from the peer itself."""
+    unconfirmed_ms: int
+    """How old this node's newest heartbeat is that the peer is known to have got: 500 ms on a sound link."""
+    rtt_ms: int
+    late_ms: int
+    """The part of the round trip that the peer's messages take on their way to this node."""
+    lost_percent: int
+    """How many of the peer's last heartbeats were lost on their way to this node."""
+    sick: bool
+    """Whether the peer is asked last, for its link or for its disk."""
+
+
 class PeerView(Struct, frozen=True, array_like=True, gc=False):
     """What one node thinks of another."""
 
@@ -41,6 +57,8 @@ class PeerView(Struct, frozen=True, array_like=True, gc=False):
     """How long it has been silent."""
     suspected_by: tuple[NodeId, ...]
     """The observers that suspect it, as far as this node knows."""
+    link: LinkView | None = None
+    """Null above 32 members, and in the report of an older release."""
 
 
 class HintsFor(Struct, frozen=True, array_like=True, gc=False):
@@ -366,6 +384,8 @@ class NodeReport(Struct, frozen=True, array_like=True, gc=False):
     unsupported: tuple[UnsupportedView, ...] = ()
     cause: Text = ""
     """The cause of `problem`, if the node refuses clients (`causes.py`)."""
+    commit_wait_ms: int = 0
+    """How long its oldest commit has waited for the disk, or the one that has just ended; 0 if they are quick."""
 
     def __post_init__(self) -> None:
         if self.problem and not self.cause:

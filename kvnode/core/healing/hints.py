@@ -328,7 +328,11 @@ class Hints:
 
     def _reachable(self, owner: NodeId) -> bool:
         leaves = self._local.me in self._local.routes.leaving  # then its hints go to other nodes
-        return owner not in self._local.peers.avoided or leaves or self._aged(owner)
+        return self._serves(owner) or leaves or self._aged(owner)
+
+    def _serves(self, owner: NodeId) -> bool:
+        """Reads cannot get a value from an owner that is slower than their deadline, so its hints stay here."""
+        return self._local.peers.answers_within(owner, config.FRONT_TIMEOUT_MS)
 
     def _aged(self, owner: NodeId) -> bool:
         """Whether the oldest hint for an owner has waited longer than hints should."""
@@ -437,7 +441,7 @@ class Hints:
         local = self._local
         partition = local.routes.partition(key)
         if owner in local.routes.holders(partition):
-            if owner not in local.peers.avoided:
+            if self._serves(owner):
                 return owner
             if local.steady - hint.since <= local.settings.hint_age_ms:
                 return None
@@ -457,9 +461,8 @@ class Hints:
 
     def views(self) -> tuple[HintsFor, ...]:
         """What is kept for each owner, for a report."""
-        avoided = self._local.peers.avoided
         kept = sorted(self.kept.of.items())
-        return tuple(k.view(owner, reachable=owner not in avoided) for owner, k in kept if k.hints)
+        return tuple(k.view(owner, reachable=self._serves(owner)) for owner, k in kept if k.hints)
 
     def on_deliver(self, client: Address, ask: DeliverHints) -> None:
         """An operator orders hints to be delivered now, for one owner or for all."""
@@ -470,6 +473,7 @@ class Hints:
                 kept.wait_until = 0
                 if owner not in self._local.peers.suspected:
                     self._local.peers.clear(owner)
+                    self._local.peers.sick.pop(owner, None)
         self._outbox.send(client, Done(ask.rid, count))
 
     def on_drop(self, client: Address, ask: DropHints) -> None:

@@ -2,8 +2,10 @@
 
 membership.py   gossip: a member is down once two others suspect it
 detector.py     phi accrual: how surprising a silence is
+health.py       whether this node and its peers can serve: delays, losses and disks
 rest.py         the members of an idle cluster send their heartbeats together
 contacts.py     for the Sentinel port: the members that hear this node, and are heard by it
+shortfall.py    whether another node would serve that port's clients better
 naming.py       which node that port names
 lately.py       the oldest hint that members told of in the last minutes
 tenures.py      recognises a disk that is new, was put back from a copy, or lost its last writes

@@ -35,6 +35,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.liveness.detector import Arrivals
+from kvnode.core.liveness.health import Health
 from kvnode.core.liveness.lately import Lately
 from kvnode.core.liveness.rest import Rest
 from kvnode.core.state.dispatch import Handled, from_node
@@ -108,6 +109,7 @@ class Membership:
         """When the next heartbeat is due. Invariant: at most `GOSSIP_MS` from now."""
         self._next_gossip: Millis = 0.0
         self.rest = Rest(local)
+        self.health = Health(local)
         self._stopping = False
         self._ticked: Millis | None = None
         self._kept = Lately(2 * local.settings.write_deadline_ms, config.UNKNOWN_AGE)
@@ -216,6 +218,7 @@ class Membership:
                 phi=seen.arrivals.phi(now),
                 silent_ms=int(now - seen.arrivals.last),
                 suspected_by=tuple(sorted(self._observers_against(node, seen))),
+                link=self.health.view(node),
             )
             for node, seen in sorted(self._seen.items())
         )
@@ -251,6 +254,8 @@ class Membership:
             # It has forgotten one of its lives: its disk is a new one, or a copy from the past.
             self._local.outbox.tell(sender, Gossip((seen.alive,)))
         self._take(alive, sender)
+        if seen is not None and alive.incarnation == seen.alive.incarnation:
+            self.health.on_beat(beat)
         if self.sentinel is not None and seen is not None:
             newest = seen.alive.incarnation, seen.alive.heartbeat
             if (alive.incarnation, alive.heartbeat) == newest:
@@ -332,6 +337,7 @@ class Membership:
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
+        self.health.check_invariants()
         me, now = self._local.me, self._local.now
         assert self._next_beat <= now + config.GOSSIP_MS, f"no heartbeat before {self._next_beat}"
         accused = {node for node, by in self._against.items() if me in by}
@@ -354,6 +360,7 @@ class Membership:
             self._next_beat = self._next_gossip = now + config.BEAT_MS
             return
         self._follow_ring(now)
+        self.health.on_tick(now)
         if self._ticked is not None:
             self._forgive(now - self._ticked)
             if now - self._ticked < 2 * config.BEAT_MS:  # else the silence may be its own
@@ -436,6 +443,7 @@ class Membership:
                     local.peers.suspect(node)
                     local.event(events.PEER_SILENT(node=node, ms=round(now - seen.arrivals.last)))
         self._look_at_clocks()
+        self.health.update(now)
         me = self._me
         oldest = self._oldest_hint()
         if oldest:
@@ -459,9 +467,10 @@ class Membership:
         for node in [n for n, seen in self._seen.items() if seen.state != UP or n in self._against]:
             self._judge(node, self._seen[node])
         if self._small or self._stopping or self.sentinel is not None:
-            beat = Beat(self._me, self.sentinel)
             for node in self._seen:
-                local.outbox.tell(node, beat)
+                local.outbox.tell(
+                    node, Beat(self._me, self.sentinel, self.health.message_for(node))
+                )
 
     def _gossip(self) -> None:
         peers = list(self._seen)

@@ -18,6 +18,7 @@ from collections.abc import Callable
 from kvnode import config
 from kvnode.core.liveness.contacts import Contacts
 from kvnode.core.liveness.membership import Membership
+from kvnode.core.liveness.shortfall import Shortfall
 from kvnode.core.state.deadlines import AT_ONCE
 from kvnode.core.state.local import Local
 from kvnode.protocol import events
@@ -45,9 +46,11 @@ class Naming:
         member stands.
         """
         self._local = local
+        self.me = local.me
         self._membership = membership
         self._address = address
         self._contacts = Contacts(local, lambda node: bool(membership.beat_at(node)), connected)
+        self._shortfall = Shortfall(local, membership.health)
         self._choice: NameChoice | None = None
         """Invariant: None without a majority."""
         self._chosen_at: Millis = 0
@@ -83,9 +86,20 @@ class Naming:
 
     @property
     def is_passed_over(self) -> bool:
-        """Whether this node refuses some requests, and names another one."""
+        """Whether this node refuses or fails some requests, and names another one."""
         named = self._named
         return named is not None and named.node != self._local.me and self._fitness < Fitness.FIT
+
+    @property
+    def is_sick(self) -> bool:
+        """Whether its disk or its links make another node the better one."""
+        return self._shortfall.is_sick
+
+    @property
+    def may_lose_clients(self) -> bool:
+        """Whether clients that time out here may write again through another node."""
+        is_leaving = self._resigned_at is not None  # it answers all that it has accepted
+        return self._shortfall.exists or self.cut_off or (self.is_passed_over and not is_leaving)
 
     def view(self) -> SentinelView:
         """All that the port tells."""
@@ -125,6 +139,7 @@ class Naming:
         contacts = self._contacts
         assert contacts.has_majority or self._choice is None, f"a minority has {self._choice}"
         contacts.check_invariants()
+        self._shortfall.check_invariants()
 
     # ---- time ------------------------------------------------------------------------------
 
@@ -141,6 +156,7 @@ class Naming:
         if contacts.stalled and self._local.routes.others:
             self._listens_until = now + config.BEAT_MS
         contacts.update(now)
+        self._shortfall.update(now, self._sentinels.values())
         if contacts.has_majority and now >= self._listens_until:
             self._adopt(now)
             self._choose(now)
@@ -149,7 +165,7 @@ class Naming:
             self._undecided_since = now
         self._name()
         self.in_doubt = self._named is not None and contacts.is_in_doubt(self._named.node)
-        state = SentinelState(self._address, contacts.unheard, self._fitness, self._choice)
+        state = self._state
         if state != self._membership.sentinel:
             self._membership.announce_sentinel(state)
 
@@ -161,7 +177,34 @@ class Naming:
         return {node: state for node, state in self._contacts.mutual.items() if state is not None}
 
     @property
+    def _state(self) -> SentinelState:
+        return SentinelState(
+            address=self._address,
+            unheard=self._contacts.unheard,
+            fitness=self._fitness,
+            choice=self._choice,
+            unserved=self._shortfall.unserved,
+            is_sick=self._fitness < self._fitness_if_well,
+        )
+
+    def _state_of(self, node: NodeId) -> SentinelState | None:
+        return self._state if node == self._local.me else self._contacts.heard.get(node)
+
+    def _unserved_by(self, node: NodeId) -> int:
+        state = self._state_of(node)
+        return 0 if state is None else state.unserved or 0
+
+    def _is_sick(self, node: NodeId) -> bool:
+        state = self._state_of(node)
+        return state is not None and state.is_sick
+
+    @property
     def _fitness(self) -> Fitness:
+        fitness = self._fitness_if_well
+        return min(fitness, Fitness.LAST_RESORT) if self._shortfall.is_sick else fitness
+
+    @property
+    def _fitness_if_well(self) -> Fitness:
         local = self._local
         if not self._contacts.has_majority or local.standing.refusal:
             return Fitness.UNFIT
@@ -202,13 +245,20 @@ class Naming:
                 return
         elif choice.node != me and now < self._chosen_at + config.SENTINEL_SETTLE_MS:
             return
-        best = min(
-            (me, *self._sentinels),
-            key=lambda node: (-self._fitness_of(node), node != self._last_chosen, node),
-        )
         present = Fitness.UNFIT if choice is None else self._fitness_of(choice.node)
-        if self._fitness_of(best) > present and self._contacts.has_prompt_majority:
+        if present == Fitness.FIT or not self._contacts.has_prompt_majority:
+            return
+        best = min((me, *self._sentinels), key=self._rank)
+        sick = choice.node if choice is not None and self._is_sick(choice.node) else None
+        if sick is not None and self._unserved_by(best) >= self._unserved_by(sick):
+            return  # its trouble has turned out to be everybody's
+        if self._fitness_of(best) > present:
             self._take(NameChoice(1 if choice is None else choice.term + 1, best), now)
+
+    def _rank(self, node: NodeId) -> tuple[int, int, bool, NodeId]:
+        """The best node to name is the least by this."""
+        unserved = self._unserved_by(node) if self._choice is not None else 0
+        return -self._fitness_of(node), unserved, node != self._last_chosen, node
 
     def _has_heard_enough(self, now: Millis) -> bool:
         """Whether a first choice would overlook no member's choice, and no member that is nearly ready."""
@@ -223,6 +273,8 @@ class Naming:
     def _take(self, choice: NameChoice, now: Millis) -> None:
         if self._choice is None or choice.node != self._choice.node:
             self._chosen_at = now
+            if choice.node == self._local.me and self._is_sick(self._last_chosen):
+                self._shortfall.on_succeeding(now)
         self._choice = choice
         self._last_chosen = choice.node
 

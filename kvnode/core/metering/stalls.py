@@ -24,6 +24,8 @@ class DiskStalls:
         self.commits: deque[tuple[int, Millis]] = deque()
         """Turns whose writes are not durable yet, and when each began."""
         self._stalls: deque[a.DiskStall] = deque(maxlen=config.DISK_STALLS_KEPT)
+        self._last: tuple[Millis, Millis] = 0, 0
+        """When the last slow commit began and ended."""
 
     def committed(self, durable: int) -> None:
         """The writes up to this turn are durable, and the first of `commits` is among them."""
@@ -35,6 +37,7 @@ class DiskStalls:
             return
         if not self._instruments().disk_was_slow(self._node.now - took, self._node.now):
             return
+        self._last = self._node.now - took, self._node.now
         wall = self._node.cluster_wall
         stall = a.DiskStall(wall - took, wall, took)
         if self._stalls:
@@ -42,6 +45,21 @@ class DiskStalls:
             if stall.since_ms - last.until_ms < took and took / 2 <= last.commit_ms <= took * 2:
                 stall = a.DiskStall(self._stalls.pop().since_ms, wall, last.commit_ms)
         self._stalls.append(stall)
+
+    def wait_ms(self, *, since: Millis) -> Millis:
+        """How long the oldest commit has waited for the disk, or else the one that has just ended. No time
+        before `since` counts.
+        """
+        now, (began, ended) = self._node.now, self._last
+        waited = ended - max(began, since) if now - ended < config.STALL_MS else 0
+        if self.commits:
+            began = max(self.commits[0][1], since)
+            is_slow = now - began >= config.DISK_STALL_MS and self._instruments().disk_was_slow(
+                began, now
+            )
+            if is_slow or now - began >= config.FRONT_TIMEOUT_MS:
+                waited = max(waited, now - began)
+        return max(waited, 0)
 
     def recent(self) -> tuple[a.DiskStall, ...]:
         """The past ones, and the commit that is under way."""

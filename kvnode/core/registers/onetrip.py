@@ -84,7 +84,7 @@ class OneTripWrites:
         peers = self._local.peers
         if peer in peers.avoided or peer in peers.full or peer in peers.stopping:
             return False
-        return peer in self._voters and not self._silent(peer)
+        return peer in self._voters and peer not in peers.sick and not self._silent(peer)
 
     def ballot_for(self, rounds: list[Round]) -> Ballot:
         """A ballot above all that this node has promised for these keys."""

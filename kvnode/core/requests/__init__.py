@@ -21,6 +21,7 @@ reads of keys that this node does not own.
     reader.py       coordinates a get, or the read that a put needs first
     healer.py       replaces a damaged copy by the merge of what all other owners hold
     standins.py     finds a node that keeps a record for an owner out of reach
+    lateowners.py   asks fallbacks for owners that are only late
     contexts.py     what a put's context says that its writer had seen
     replacing.py    what a blind write has left for a second round to replace
     replica.py      the owner's side of both

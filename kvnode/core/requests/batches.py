@@ -9,14 +9,14 @@ Input: minted puts, BatchAnswer, the end of a turn, lost peers, ticks.
 
 A lone put is a batch of one. A batch stands for so many `PutQuorum`s, all in the same state, with
 consecutive request ids. To *split* it is to make those quorums, which `writer.py` sees through: where a
-partition moves, an owner is out or has refused a key, a blind put has siblings, or a client wants
+partition moves, an owner is out, is late or has refused a key, a blind put has siblings, or a client wants
 the story. An answer that comes after that counts for each of them. The batches of a turn share
 one message to each peer (`combining.py`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Protocol
 
 from msgspec import Struct
@@ -25,8 +25,10 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.requests.combining import Combiner
 from kvnode.core.requests.contexts import with_name
+from kvnode.core.requests.lateowners import LateOwners
 from kvnode.core.requests.ledger import ME, Ledger
 from kvnode.core.requests.quorum import PutQuorum, put_quorum
+from kvnode.core.requests.rules import owners_are_late_at
 from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.local import Local
 from kvnode.core.values.versions import Mint
@@ -65,16 +67,21 @@ class PutBatch(Struct, gc=False):
     size: int = 0
     deadline: Millis = NO_TIMER
     """The earliest among the puts."""
+    look_at: Millis = NO_TIMER
+    """When its owners are late; after that, at most its deadline."""
 
 
 class PutBatches:
     """The batches that this node coordinates."""
 
-    def __init__(self, local: Local, ledger: Ledger[PutQuorum], writer: QuorumKeeper) -> None:
+    def __init__(
+        self, local: Local, ledger: Ledger[PutQuorum], writer: QuorumKeeper, late_owners: LateOwners
+    ) -> None:
         self._local = local
         self._outbox = local.outbox
         self._ledger = ledger
         self._writer = writer
+        self._late_owners = late_owners
         self.filling: dict[tuple[tuple[NodeId, ...], int, Millis, bool], PutBatch] = {}
         """Owners, W, start and `apart` -> the batch that puts join. Invariant: empty between turns."""
         self._sent: dict[int, PutBatch] = {}
@@ -143,6 +150,11 @@ class PutBatches:
             if follows:
                 follow.append(place)
         batch.deadline = batch.started + min(map(local.settings.lasts, timeouts))
+        batch.look_at = batch.started + config.LATE_OWNER_MS
+        if local.peers.sick or batch.deadline < batch.look_at:
+            any_sick = local.peers.any_sick(batch.peers)
+            late_at = owners_are_late_at(batch.started, batch.deadline, any_sick=any_sick)
+            batch.look_at = min(late_at, batch.deadline)
         epochs = local.routes.epochs_of(keys)
         for peer in batch.peers:
             if peer not in local.peers.suspected:
@@ -232,6 +244,8 @@ class PutBatches:
             for owner in batch.answered:
                 quorum.count(owner)
             quorum.done = quorum.enough
+            if quorum.sloppy and not quorum.done:
+                self._late_owners.watch(rid, batch.look_at)
         return [(rid, ledger.quorums[rid], put) for rid, put in zip(rids, batch.puts, strict=True)]
 
     def split(self, peer: NodeId | None = None) -> None:
@@ -242,15 +256,28 @@ class PutBatches:
                 self._split(rid)
 
     def on_tick(self, now: Millis) -> None:
-        """Split the batches in which a deadline has passed."""
+        """Split the batches in which a deadline has passed, and the late ones that a fallback could help."""
         self._combiner.on_tick(now)
-        for rid in [rid for rid, batch in self._sent.items() if batch.deadline <= now]:
-            self._split(rid)
+        for rid in [rid for rid, batch in self._sent.items() if batch.look_at <= now]:
+            batch = self._sent[rid]
+            if batch.deadline <= now:
+                self._split(rid)
+            elif len(batch.answered) >= batch.need:
+                batch.look_at = batch.deadline
+            elif self._late_owners.prompt_nodes().difference(batch.peers):
+                self._split(rid)
+            else:
+                batch.look_at = min(now + config.LATE_AGAIN_MS, batch.deadline)
+
+    def unanswered(self) -> Iterator[tuple[Millis, set[NodeId]]]:
+        """For each batch: when it began, and the owners that have not answered."""
+        for batch in self._sent.values():
+            yield batch.started, set(batch.peers).difference(batch.answered)
 
     @property
     def wake_at(self) -> Millis:
-        """When the next deadline passes."""
-        return min([batch.deadline for batch in self._sent.values()]) if self._sent else NO_TIMER
+        """When the next batch is late, or overdue."""
+        return min([batch.look_at for batch in self._sent.values()]) if self._sent else NO_TIMER
 
     @property
     def size(self) -> int:

@@ -159,19 +159,28 @@ class Forwarder:
         local, ask = self._local, request.ask
         routes = local.routes
         owner = next(iter(self._untried(request)), None)
-        if owner is not None and not local.peers.avoided and not local.peers.silent:
+        if owner is not None and not (
+            local.peers.avoided or local.peers.silent or local.peers.sick
+        ):
             return self._attempt(request, owner)
         partition = routes.partition(ask.key)
         stands_in = ask.mode == EVENTUAL and local.me not in routes.leaving and not wants_local(ask)
         if type(ask) is Put and routes.holds(partition):
             stands_in = False  # its one disk would vote twice: as a replica and as a fallback
-        if stands_in and (owner is None or owner in local.peers.out(EVENTUAL)):
+        if stands_in and (owner is None or not self._may_answer(owner, request)):
             return self._stand_in(request.client, self._anew(request), routes.owners[partition])
         if owner is None or (ask.mode == STRONG and owner in local.peers.avoided):
             unsure = request.maybe_applied and type(ask) is Put
             error = Error.INDETERMINATE if unsure else Error.UNAVAILABLE
             return self._fail(request, causes.NO_OWNER().with_error(error))
         return self._attempt(request, owner)
+
+    def _may_answer(self, owner: NodeId, request: Forwarded) -> bool:
+        """Whether an owner may answer a request in mode `eventual` in time."""
+        peers, left_ms = self._local.peers, request.deadline - self._local.now
+        return not peers.is_out(owner) and (
+            owner not in peers.sick or peers.answers_within(owner, left_ms)
+        )
 
     def _anew(self, request: Forwarded) -> Get | Put:
         """The request as its next attempt has to see it."""

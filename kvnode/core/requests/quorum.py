@@ -12,7 +12,7 @@ is this node, which the methods call "".
     answered   they have answered; those count in `have`
     lost       they refused, or cannot be reached. If one answers after all, it still counts
 
-A *fallback* is a node that keeps a record for an owner which is out of reach. It takes the place of
+A *fallback* is a node that keeps a record for an owner which is out of reach, or late. It takes the place of
 one owner (`covered`) and is one vote, for however many owners it was asked to stand in.
 
     open ──► enough      `have` reached `need`: the client gets its answer (`done`)
@@ -128,6 +128,12 @@ class Quorum(Struct, gc=False):
         return tuple(peer for i, peer in enumerate(self.peers) if open_ >> i & 1)
 
     @property
+    def uncounted_owners(self) -> tuple[NodeId, ...]:
+        """The other owners that have not answered, and whose place no fallback has taken."""
+        counted = self.answered | self.covered
+        return tuple(peer for i, peer in enumerate(self.peers) if not counted >> i & 1)
+
+    @property
     def hopeless(self) -> bool:
         """Whether those who may still answer are too few."""
         waiting = ~(self.answered | self.lost) & ((1 << len(self.peers) + 1) - 1)
@@ -156,12 +162,13 @@ class Quorum(Struct, gc=False):
         did. A hint on this node itself stays open: it is durable with the next commit.
         """
         silent = {*self.waiting}
+        kept = silent.difference(self.uncounted_owners)
         for fallback in (self.standing or set()) - {me}:
             silent.update(self.served_by(fallback))
             self.count_stand_in(fallback, counts=False)
         for owner in sorted(silent):
             self.lose(owner)
-        return [peer for peer in self.peers if peer in silent]
+        return [peer for peer in self.peers if peer in silent - kept]
 
     def ask(self, node: NodeId) -> None:
         """This owner is being asked."""
@@ -365,6 +372,8 @@ class PutQuorum(Quorum, kw_only=True, gc=False):
     """Whether an owner that has the key in mode `strong` is to refuse the record."""
     uncounted: tuple[NodeId, ...] = ()
     """Fallbacks that keep their hints, and count only if the owners turn out to be too few."""
+    is_late: bool = False
+    """Whether fallbacks were asked for owners that are still awaited (`lateowners.py`)."""
     beside: Record = ()
     """Versions that stand beside this one, here or at owners who have voted (`replacing.py`)."""
     found: bool | None = None

@@ -8,6 +8,7 @@ Input: Get, reads for puts, ReplicaSame, ReplicaRead, ReplicaRefused, lost peers
     own copy ─ digest ─► R - 1 owners ─┬─ Same ───────────► enough: answer with our copy
                                        ├─ Read (record) ──► merge, then the same
                                        ├─ silence ────────► ask the others too (hedge)
+                                       ├─ sick and late ──► ask again, and in `eventual` fallbacks too
                                        └─ out of reach ───► in `eventual`, ask fallbacks for their hints
 
 An owner that has missed heartbeats is passed by like one that is out of reach. But it may only be
@@ -27,13 +28,14 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from functools import partial
+from heapq import heappop, heappush
 
 import msgspec
 
 from kvnode import config
 from kvnode.core.requests.ledger import ME, Ledger
 from kvnode.core.requests.quorum import GetQuorum
-from kvnode.core.requests.rules import anew, needed_r, patience_ms
+from kvnode.core.requests.rules import anew, needed_r, owners_are_late_at, patience_ms
 from kvnode.core.requests.sides import needed_by, needed_in_each, set_sides
 from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
@@ -99,6 +101,8 @@ class Reader:
         self._quorums = self.ledger.quorums
         self._hedges: deque[tuple[Millis, int]] = deque()
         """Reads, and since when they wait for a hedge; in the order of time."""
+        self._late: list[tuple[Millis, int]] = []
+        """A heap of the times at which the sick owners of a read are late, with its id."""
         self._last_calls: deque[tuple[Millis, int]] = deque()
         """Reads, and until when they wait for silent owners; in the order of time."""
 
@@ -227,6 +231,8 @@ class Reader:
         quorum.deadline = deadline
         rid = self.ledger.open(quorum, deadline)
         self._hedges.append((self._local.now, rid))
+        if self._local.peers.sick and self._local.peers.any_sick(quorum.peers):
+            heappush(self._late, (owners_are_late_at(quorum.started, deadline, any_sick=True), rid))
         missing = len(quorum.peers) if quorum.sides else quorum.need - quorum.have
         if not quorum.lost:
             return self._question(rid, quorum, quorum.ask_first(missing))
@@ -247,6 +253,24 @@ class Reader:
                     self._outbox.send(
                         fallback, ReadHint(rid, local.routes.epoch_of(quorum.key), quorum.key)
                     )
+
+    def _pass_late_owners(self, rid: int, quorum: GetQuorum) -> None:
+        """Sick owners keep a read waiting. Their links may have lost the question, and fallbacks may have what
+        was written beside them. They stay awaited.
+        """
+        local, owners = self._local, quorum.uncounted_owners
+        self._question(rid, quorum, quorum.waiting)
+        heappush(self._late, (local.now + config.LATE_OWNER_MS / 2, rid))
+        if not quorum.sloppy:
+            return
+        known = {local.me, *(quorum.called or ()), *local.peers.out(EVENTUAL), *local.peers.sick}
+        for fallback in local.routes.fallbacks(local.routes.partition(quorum.key)):
+            if owners and fallback not in known:
+                for owner in owners:
+                    quorum.stand_in(fallback, owner)
+                self._outbox.send(
+                    fallback, ReadHint(rid, local.routes.epoch_of(quorum.key), quorum.key)
+                )
 
     def _call_last(self, rid: int, quorum: GetQuorum) -> None:
         """Ask the owners that were passed by, if the read would be refused without them."""
@@ -437,7 +461,7 @@ class Reader:
     def wake_at(self) -> Millis:
         """When a read asks more owners or gives one up, or its deadline passes."""
         first = self.ledger.wake_at
-        for timers in (self._hedges, self._last_calls) if self._quorums else ():
+        for timers in (self._hedges, self._last_calls, self._late) if self._quorums else ():
             if timers:
                 first = min(first, timers[0][0])
         return first
@@ -450,6 +474,10 @@ class Reader:
             quorum = self._quorums.get(rid)
             if quorum is not None and not quorum.done and quorum.unasked:
                 self._hedge(rid, quorum, now)
+        while self._late and self._late[0][0] <= now:
+            _, rid = heappop(self._late)
+            if rid in self._quorums and not self._quorums[rid].done:
+                self._pass_late_owners(rid, self._quorums[rid])
         while self._last_calls and self._last_calls[0][0] <= now:
             self._give_up_silent(self._last_calls.popleft()[1])
         for _, quorum in self.ledger.expire(now):

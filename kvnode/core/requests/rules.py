@@ -28,6 +28,7 @@ from kvnode.protocol.types import (
     MAJORITY,
     QUORUM,
     TIME_MAX,
+    Millis,
     Past,
     Record,
     WallMillis,
@@ -129,6 +130,14 @@ def patience_ms(timeout_ms: int) -> float:
     """
     share = config.PATIENCE * timeout_ms
     return share if share < config.PATIENCE_MS else config.PATIENCE_MS
+
+
+def owners_are_late_at(started: Millis, deadline: Millis, *, any_sick: bool) -> Millis:
+    """When a request in mode `eventual` turns to fallbacks. Only beside an owner that is known to be sick does a
+    short deadline make that sooner, because a fallback's vote weakens what readers see.
+    """
+    late_at = started + config.LATE_OWNER_MS
+    return min(late_at, (started + deadline) / 2) if any_sick else late_at
 
 
 def late(ask: Put, steady: WallMillis, wall: WallMillis) -> bool:

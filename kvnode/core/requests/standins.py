@@ -51,9 +51,7 @@ class StandIns:
             return
         fallback = None if quorum.overdue else self._fallback(quorum, again=again)
         if fallback is not None:
-            self._ask(rid, quorum, owner, fallback)
-            quorum.stand_in(fallback, owner)
-            self._note(quorum, owner, fallback)
+            self.ask(rid, quorum, owner, fallback)
         elif not first:
             self._keep_here(rid, quorum, owner, own)
 
@@ -74,7 +72,7 @@ class StandIns:
 
     def _fallback(self, quorum: PutQuorum, *, again: bool) -> NodeId | None:
         """The first fallback in reach that was not asked for this write; else the first in reach,
-        which then keeps it for one more owner.
+        which then keeps it for one more owner. Sick ones come last.
         """
         local = self._local
         partition = local.routes.partition(quorum.key)
@@ -84,13 +82,16 @@ class StandIns:
             for node in local.routes.fallbacks(partition)
             if node != local.me and node not in out
         ]
+        if local.peers.sick:
+            usable.sort(key=local.peers.sick.__contains__)
         busy = quorum.called or {}
         fresh = next((node for node in usable if node not in busy), None)
         if fresh is not None or again or not usable:
             return fresh
         return usable[0]
 
-    def _ask(self, rid: int, quorum: PutQuorum, owner: NodeId, fallback: NodeId) -> None:
+    def ask(self, rid: int, quorum: PutQuorum, owner: NodeId, fallback: NodeId) -> None:
+        """Have this fallback keep a write for an owner."""
         order = KeepHint(
             rid=rid,
             epoch=self._local.routes.epoch_of(quorum.key),
@@ -100,6 +101,8 @@ class StandIns:
             deadline=self._local.until(fallback),
         )
         self._outbox.send(fallback, order)
+        quorum.stand_in(fallback, owner)
+        self._note(quorum, owner, fallback)
 
     def _note(self, quorum: PutQuorum, owner: NodeId, holder: NodeId) -> None:
         if quorum.answers is not None:

@@ -13,7 +13,7 @@ Input: Put, finished reads, votes (`batches.py`), HintKept, ReplicaRefused, lost
 *Sloppy quorum* (Dynamo §4.6). For each owner that is out of reach a fallback keeps the record as a
 hint: always, so that there are N copies; as a vote for W in `eventual` only. Where no fallback is
 left this node keeps the hint itself, uncounted. With no owner in reach a fallback coordinates, over
-the merge of the hints it has.
+the merge of the hints it has. `lateowners.py` asks fallbacks for owners that are only late.
 
 There are three kinds of put: with a context (it covers what that context saw); blind in `eventual`
 (it covers what this node holds, and in a second round what other owners tell); and those that
@@ -33,6 +33,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.requests.batches import Minted, PutBatch, PutBatches
 from kvnode.core.requests.contexts import past_named, with_name
+from kvnode.core.requests.lateowners import LateOwners, Unanswered
 from kvnode.core.requests.ledger import ME, Ledger
 from kvnode.core.requests.quorum import GetQuorum, PutQuorum
 from kvnode.core.requests.replacing import (
@@ -122,12 +123,18 @@ class Writer:
             ),
         )
         self._quorums = self.ledger.quorums
-        self.batches: PutBatches = PutBatches(local, self.ledger, self)
         self._stand_ins = StandIns(local, keeper, on_kept=self._on_own_hint_kept)
+        self._late_owners = LateOwners(
+            local, self.ledger, self._stand_ins, self._unanswered_in_batches
+        )
+        self.batches: PutBatches = PutBatches(local, self.ledger, self, self._late_owners)
         self._author = Author(local.rng)
         """Of blind puts that come without a name. Each covers those that were minted here before it."""
         self._uncounted_hints: deque[tuple[Millis, int]] = deque()
         """When the hints of a write count at the latest; in the order of time."""
+
+    def _unanswered_in_batches(self) -> Unanswered:
+        return self.batches.unanswered()
 
     def rows_for_nodes(self) -> tuple[Handled, ...]:
         """The messages of members, and their handlers."""
@@ -152,9 +159,12 @@ class Writer:
             if ask.mode == EVENTUAL:
                 # Of the owners of now: the next one may not have it all yet. A delete must not wait
                 # for those
-                # that are out; the story tells how many it saw.
+                # that are out, or too slow to leave time for the write; the story tells how many it saw.
                 peers = local.routes.peers[local.routes.partition(ask.key)] or ()
-                r = min(need, r, 1 + local.peers.reachable(peers))
+                half_ms = local.settings.lasts(ask.timeout_ms) / 2
+                r = min(
+                    need, r, 1 + sum(local.peers.answers_within(peer, half_ms) for peer in peers)
+                )
             return self._reads.read(client, ask, peers, r, ask)
         return self._write(client, ask, peers, need, past, local.now)
 
@@ -265,6 +275,9 @@ class Writer:
             quorum.lose(ME)
             self._keeper.forget_actor(quorum.key)
         out = local.peers.out(quorum.mode)
+        if not batch.owned:  # the forwarder has found none that would answer in time
+            left_ms = max(0, batch.deadline - local.now)
+            out = {*out, *(p for p in quorum.peers if local.peers.sick.get(p, -1) >= left_ms)}
         for peer in [peer for peer in quorum.peers if peer in out]:
             quorum.lose(peer)
             self._stand_ins.keep(rid, quorum, peer, None if batch.owned else put[2].held)
@@ -407,7 +420,7 @@ class Writer:
             owners_first
             and quorum
             and quorum.sloppy
-            and not quorum.done
+            and not (quorum.done or quorum.is_late)
             and quorum.owners_may_suffice
         ):
             due = self._local.now + config.OWNERS_FIRST_MS
@@ -577,7 +590,7 @@ class Writer:
         """
         if quorum.lose(ME if node == self._local.me else node):
             quorum.tell(node, self._local.now, why, ok=False)
-            if node != self._local.me:
+            if node in quorum.uncounted_owners:
                 self._stand_ins.keep(rid, quorum, node)
         elif quorum.count_stand_in(node, counts=False):
             quorum.tell(node, self._local.now, why, ok=False, kind="fallback")
@@ -593,6 +606,7 @@ class Writer:
         """What must hold between turns. Raises AssertionError."""
         self.ledger.check_invariants()
         self.batches.check_invariants()
+        self._late_owners.check_invariants()
         for quorum in self._quorums.values():
             assert quorum.done or not quorum.overdue, f"the client of {quorum.key!r} still waits"
 
@@ -605,11 +619,12 @@ class Writer:
     def wake_at(self) -> Millis:
         """When the next deadline here passes."""
         hints = self._uncounted_hints[0][0] if self._uncounted_hints else NO_TIMER
-        return min(self.ledger.wake_at, self.batches.wake_at, hints)
+        return min(self.ledger.wake_at, self.batches.wake_at, self._late_owners.wake_at, hints)
 
     def on_tick(self, now: Millis) -> None:
         """End what is overdue; what neither an owner nor its fallback confirmed is kept yet."""
         self.batches.on_tick(now)
+        self._late_owners.on_tick(now)
         while self._uncounted_hints and self._uncounted_hints[0][0] <= now:
             _, rid = self._uncounted_hints.popleft()
             if rid in self._quorums:

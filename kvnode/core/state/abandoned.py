@@ -63,6 +63,10 @@ class AbandonedWrites:
         self.stood_still_ms += idle_ms
         self._activity.directory.on_stall(now, ends_writes=idle_ms >= config.QUEUE_MS_MAX)
 
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert 0 <= self.stood_still_ms <= self.resumed_at, "the stalls outlast the node's life"
+
     def presence(self, requests: Requests) -> Presence:
         """Whether the clients of these requests still wait. The worst among them counts."""
         worst = Presence.WAITING

@@ -296,6 +296,7 @@ class Local:
     def check_invariants(self) -> None:
         """What must hold between turns, of everything shared. Raises AssertionError."""
         self.outbox.check_invariants()
+        self.abandoned.check_invariants()
         self.budget.check_invariants()
         self.paged_keys.check_invariants()
         self.unsupported.check_invariants()

@@ -26,11 +26,13 @@ class Peers:
         "_avoid_ms",
         "_cut_off",
         "avoided",
+        "excused_at",
         "full",
         "hedges",
         "ranking",
         "read_delay",
         "served",
+        "sick",
         "silent",
         "stopping",
         "suspected",
@@ -45,6 +47,11 @@ class Peers:
         self.silent: set[NodeId] = set()
         """Peers that missed two heartbeats, and whom others can stand in for. It is too early to
         refuse anything because of that, but `eventual` requests go on without them."""
+        self.sick: dict[NodeId, Millis] = {}
+        """Peer whose link or disk is slow or lossy -> how long its answer would take (`liveness/health.py`).
+        It is asked last, and never given up for that."""
+        self.excused_at: Millis = 0
+        """When this node last stood still or did not read. No peer is blamed for an earlier request."""
         self.full: set[NodeId] = set()
         """Peers whose disks are full, as they said last."""
         self.stopping: set[NodeId] = set()
@@ -68,13 +75,13 @@ class Peers:
     def all_equal(self) -> bool:
         """Whether no peer is better to ask than another."""
         ranking = self.ranking
-        unwell = self.avoided or self.silent or self.stopping or self.full
+        unwell = self.avoided or self.silent or self.sick or self.stopping or self.full
         return not (unwell or ranking.slow or ranking.remote)
 
     @property
     def ranks(self) -> object:
         """A value that stays equal for as long as `ranked`, `lags` and `is_out` give the same."""
-        sets = self.avoided, self.silent, self.stopping, self.full, self.ranking.slow
+        sets = self.avoided, self.silent, self.sick, self.stopping, self.full, self.ranking.slow
         return self.ranking.remote, *map(frozenset, sets)
 
     def ranked(self, nodes: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
@@ -84,13 +91,21 @@ class Peers:
     def _trouble(self, peer: NodeId) -> int:
         if peer in self.avoided:
             return 3
-        if peer in self.silent or peer in self.stopping:
+        if peer in self.silent or peer in self.sick or peer in self.stopping:
             return 2
         return peer in self.full
 
     def lags(self, peer: NodeId) -> bool:
         """Whether a prompt answer of this peer is not to be expected."""
         return peer in self.ranking.slow or self._trouble(peer) > 1
+
+    def any_sick(self, peers: Iterable[NodeId]) -> bool:
+        """Whether one of these is sick."""
+        return not self.sick.keys().isdisjoint(peers)
+
+    def answers_within(self, peer: NodeId, ms: Millis) -> bool:
+        """Whether this peer is in reach, and not known to take longer."""
+        return peer not in self.avoided and self.sick.get(peer, 0) < ms
 
     def on_race(self, late: Iterable[NodeId], unanswered: Collection[NodeId], now: Millis) -> None:
         """A read has enough answers, after a hedge was due for these `late` peers."""
@@ -128,9 +143,10 @@ class Peers:
         """This peer has not answered by the deadline. True if it is avoided now, and was not before.
 
         A peer that has answered a later request is not avoided: what lost the message is over.
-        Neither is one that was asked with the last moment of a request's time.
+        Neither is one that was asked with the last moment of a request's time, or whose answer this
+        node could not hear.
         """
-        if now - asked < config.BLAME_AFTER_MS:
+        if now - asked < config.BLAME_AFTER_MS or asked < self.excused_at:
             return False
         return self.served.get(peer, asked) <= asked and self.avoid(peer, now)
 

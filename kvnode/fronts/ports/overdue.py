@@ -47,9 +47,13 @@ class OverdueInput:
     def on_stall(self, client: PortClient, now: Millis, stalled_ms: Millis) -> None:
         """Nobody has looked at a connection for so long."""
         if self._has_input(client):
-            self.interrupted[client] = now + config.ABANDONED_WRITE_MS
-            client.early_bytes = self._sockets.unread_bytes(client)
+            self.interrupt(client, now)
         self.on_overdue(client, stalled_ms)
+
+    def interrupt(self, client: PortClient, now: Millis) -> None:
+        """Let the present input of a connection end with its client's close."""
+        self.interrupted[client] = now + config.ABANDONED_WRITE_MS
+        client.early_bytes = self._sockets.unread_bytes(client)
 
     def on_input(self, client: PortClient, size: int) -> None:
         """So many bytes of an interrupted connection are about to be parsed."""

@@ -247,6 +247,14 @@ class Ports:
         for client in self._overdue.interrupted:
             client.desk.on_stall(ends_writes=ends_writes)
 
+    def interrupt_waiting(self, now: Millis, waited_ms: Millis) -> None:
+        """Apply the rule for a stall to the connections that have waited so long for the node."""
+        assert self._abandoned is not None
+        for client in self.clients.values():
+            if now - client.progress_at >= waited_ms and client.desk.awaits_answer:
+                self._overdue.interrupt(client, now)
+                self._abandoned.applies = True
+
     def stop(self) -> None:
         """The node stops: accept no connection or command, and close each one after its last reply."""
         self._stopping = True

@@ -6,7 +6,8 @@ node believes about its peers.
     names_serving_node      a node with a majority names one that has a majority too, and the fittest in reach
     names_agree             two such nodes in contact name the same one
     minority_names_nobody   a node without a majority names nobody
-    name_is_kept            once all agree, nobody names another node while the named one is fit
+    name_is_kept            once all agree, nobody names another node while the named one is fit, and has a quick
+                            disk and all its links
 """
 
 from __future__ import annotations
@@ -36,6 +37,8 @@ class ClusterState(Struct, frozen=True, kw_only=True):
     """Those of them with the port."""
     links: frozenset[tuple[NodeId, NodeId]]
     """The pairs of them that reach each other, in both orders."""
+    hampered: frozenset[NodeId] = frozenset()
+    """Those of them that have a slow disk, or lack a link to another of them. Another node may serve better."""
     is_clear: bool
     """False where the rule promises nothing: while frames are late or lost, or where a cut link may be
     bridged by a member without the port."""
@@ -88,6 +91,8 @@ class NamingChecker:
         """Whether it has been fit lately, in one boot and with the same majority."""
         states = [state for _, state in self._states]
         if not all(state.is_clear and state.fitness(node) == Fitness.FIT for state in states):
+            return False
+        if any(node in state.hampered for state in states):
             return False
         lasting = {
             peer

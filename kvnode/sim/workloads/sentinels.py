@@ -25,6 +25,7 @@ from kvnode.sim.judge.naming import SETTLES_MS, ClusterState, NamingChecker
 from kvnode.sim.judge.redis import ErrorReply
 from kvnode.sim.workloads.base import RunContext, Workload, fate_of
 from kvnode.sim.world.clock import derive, tenths
+from kvnode.sim.world.disk import SimDisk
 from kvnode.sim.world.machine import SimNode
 from kvnode.sim.world.wires import GuestWire
 from kvnode.sim.world.world import World
@@ -48,12 +49,14 @@ def state_of(world: World) -> ClusterState:
     )
     ports = frozenset(name for name, machine in running.items() if machine.naming is not None)
     may_be_bridged = len(links) < len(pairs) and len(ports) < len(running)
+    slow = {name for name, machine in running.items() if machine.disk.commit != SimDisk.COMMIT}
     same_ring = all(machine.local.routes.members == tuple(members) for machine in running.values())
     return ClusterState(
         members=len(members),
         running={name: (m.boot, m.disk.disk_id, _fitness(m)) for name, m in running.items()},
         ports=ports,
         links=links,
+        hampered=frozenset(slow | {a for a, b in pairs if (a, b) not in links}),
         is_clear=same_ring and not (may_be_bridged or world.network.weather),
     )
 

@@ -297,6 +297,7 @@ class SimNode:
         arrived = self._arrived() if self._inbox or self.door.due else ()
         self.cost.begin()
         self._driver.turn(now_ms, self.clock.wall(now), disk.durable, arrived)
+        self.local.waiting_since = (self.local.waiting_since or now_ms) if self._inbox else 0
         if took := self.cost.end():
             self._busy_until = now + took
             self.local.budget.busy_us += 100 * took
