@@ -56,6 +56,9 @@ the votes and heartbeats behind them do not wait for a turn of clients' work aft
 POLL_MS_MAX = 250
 """Longest that a node waits for a message. Then it looks at the health of its engine."""
 
+READ_IN_TURN_MS = 50
+"""Messages that are read so long after their turn began wait for the next one, which has the right time."""
+
 TICK_MS, SLOW_TICK_MS = 10, 20
 """How often the timers of requests are looked at while any is set, and those of everything else."""
 

@@ -38,6 +38,7 @@ from kvnode.shell.faulty import Commits, InjectedFailure, Injector, Links
 from kvnode.shell.history.recorder import Recorder
 from kvnode.shell.lua.process import LuaProcess
 from kvnode.shell.monitoring.monitor import Monitor
+from kvnode.shell.sharing import Received
 from kvnode.shell.store import StoreFailed
 from kvnode.shell.transport import POLLIN
 
@@ -76,6 +77,7 @@ class Loop:
         """Those that were dialled: changes with the ring, and with who is known outside."""
         self._driver = Driver(node, self._engine, self._transport, self._look)
         self._durable = 0
+        self._postponed: list[Received] = []
         self._look_at_engine = 0.0
         self._wake_at: Millis = 0.0
         self._doors = doors
@@ -180,7 +182,8 @@ class Loop:
             self._engine, self._transport, engine_ready = faults.engine, faults.transport, True
             driver.disk, driver.wires = self._engine, self._transport
         self._sockets.tend(now / 1000)
-        listen = listen or (bool(self._sockets.returned) and not self._local.deaf)
+        if self._postponed or (self._sockets.returned and not self._local.deaf):
+            listen = True
         gathers = engine_ready and (listen or visited)
         if gathers:
             self._engine.gather(True)
@@ -231,7 +234,7 @@ class Loop:
         if self._local.paged_keys.stored:
             self._sockets.negotiation.floor = self._local.paged_keys.protocol_needed
         slow = transport.unread.slow
-        for sender, messages in transport.receive():
+        for sender, messages in self._receive(now):
             if slow and sender in slow:
                 self._node.turn_away(sender, messages)
             else:
@@ -243,12 +246,21 @@ class Loop:
             self._local.waiting_since = 0
         elif not self._local.waiting_since:
             self._local.waiting_since = now
-        # After a stall within this turn, the rest of it could build on a newer write that was just read.
-        if (
-            self._doors is not None
-            and (late := time.monotonic() * 1e3) - now >= config.FRONT_TIMEOUT_MS
-        ):
-            self._doors.on_stall(late)
+
+    def _receive(self, now: Millis) -> list[Received]:
+        """The messages for a turn that has this time. Those that are read much later go to the next turn.
+
+        The process may have stood still in between. They would then come from the future: peers' clocks would
+        seem ahead, and an old write could build on a newer one.
+        """
+        if self._postponed:
+            received, self._postponed = self._postponed, []
+            return received
+        received = self._transport.receive()
+        if time.monotonic_ns() / 1e6 - now < config.READ_IN_TURN_MS:
+            return received
+        self._postponed = received
+        return []
 
     def _look(self, turn: Turn) -> None:
         """Before anything leaves: see who reads, and dial new neighbours."""
@@ -319,7 +331,7 @@ class Loop:
 
     def _patience(self) -> int:
         """Milliseconds until a timer is due; none where there is something to do already."""
-        if self._driver.ready:
+        if self._driver.ready or self._postponed:
             return 0
         now = self._local.now
         bound = self._faults.patience(now) if self._faults.active else config.POLL_MS_MAX

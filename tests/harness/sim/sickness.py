@@ -87,14 +87,16 @@ def draw_sickness(rng, node, names):
     )
 
 
-# ---- requests: each is a generator that yields how to send a step, and gets whether that succeeded
+# ---- requests: each step is a function that sends it, and calls `then` with its error or with None
 
 
 def native(method, *args, **options):
     def send(run, via, then):
         client = f"client {run.world.clients.next_number() % 4}"
         call = getattr(run.world, method)(*args, "", client=client, **options)
-        call.on_done = lambda _: then(not isinstance(call.result, Failed))
+        call.on_done = lambda _: then(
+            f"{call.node}: {call.result.message}" if isinstance(call.result, Failed) else None
+        )
 
     return send
 
@@ -109,7 +111,7 @@ def packet(wire, lines, then):
     def on_reply(reply):
         replies.append(reply)
         if len(replies) == len(lines):
-            then(not is_error(replies))
+            then(str(replies) if is_error(replies) else None)
 
     wire.send([tuple(line.encode().split()) for line in lines], on_reply, whole=True)
 
@@ -128,7 +130,12 @@ def dynamodb(operation, **body):
         head = f"X-Amz-Target: DynamoDB_20120810.{operation}\r\nContent-Length: {len(text)}"
         request = f"POST / HTTP/1.1\r\n{head}\r\n\r\n{text}".encode()
         wire = run.world.node(via).door.connect_http()
-        wire.post(request, lambda reply: then(isinstance(reply, bytes) and b"__type" not in reply))
+        wire.post(
+            request,
+            lambda reply: then(
+                None if isinstance(reply, bytes) and b"__type" not in reply else str(reply)
+            ),
+        )
 
     return send
 
@@ -136,7 +143,7 @@ def dynamodb(operation, **body):
 def popped(key):
     def send(run, via, then):
         def on_reply(reply):
-            then(isinstance(reply, list))
+            then(None if isinstance(reply, list) else str(reply))
 
         run.world.node(via).door.connect().send([(b"BLPOP", key.encode(), b"3")], on_reply)
         push = redis(f"RPUSH {key} job")
@@ -151,10 +158,10 @@ def published(channel):
         wire.on_message = lambda message: heard.append(isinstance(message, list))
         publish = redis(f"PUBLISH {channel} news")
 
-        def on_subscribed(succeeded):
-            if succeeded:
+        def on_subscribed(error):
+            if not error:
                 publish(run, run.sound[0], lambda _: None)
-            run.after(1_000, lambda: then(heard[:1] == [True]))
+            run.after(1_000, lambda: then(None if heard[:1] == [True] else error or "no message"))
 
         packet(wire, [f"SUBSCRIBE {channel}"], on_subscribed)
 
@@ -233,8 +240,8 @@ class SentinelClient:
 
     def __init__(self, run):
         self._run, self._wire, self._number = run, None, 0
-        self.outcomes = {}
-        """Key -> whether its write succeeded, for those that are judged."""
+        self.errors = {}
+        """Key -> the error of its write or None, for those that are judged."""
         self._next()
 
     def _next(self):
@@ -266,14 +273,14 @@ class SentinelClient:
         run, wire, key, answered = self._run, self._wire, f"named:{self._number}", []
         is_judged = run.elapsed_ms >= SENTINEL_COVERED_MS
 
-        def on_outcome(succeeded):
+        def on_outcome(error):
             answered.append(True)
             if is_judged:
-                self.outcomes[key] = succeeded
+                self.errors[key] = error
             run.after(100, self._next)
 
         if wire is None:
-            return on_outcome(False)
+            return on_outcome("no node is named")
         packet(wire, [f"SET {key} v"], on_outcome)
         return run.after(2_500, lambda: answered or not wire.open or wire.leave())
 
@@ -312,14 +319,14 @@ class Run:
 
     def _steps(self, probe) -> Generator:
         for place, step in enumerate(REQUESTS[probe.kind](probe.key)):
-            if not (yield step):
-                self.failed[probe] = place
+            if error := (yield step):
+                self.failed[probe] = place, error
                 break
         self.pending -= 1
 
-    def _go_on(self, steps, probe, succeeded):
+    def _go_on(self, steps, probe, error):
         try:
-            step = steps.send(succeeded)
+            step = steps.send(error)
         except StopIteration:
             return
         step(self, probe.via, lambda outcome: self._go_on(steps, probe, outcome))
@@ -354,13 +361,17 @@ def judge(seed):
     sick.send(probes)
     sentinel = SentinelClient(sick)
     sick.finish()
-    counts = Counter(requests=len(probes) + len(sentinel.outcomes))
-    failed = {probe: f"step {place} of {probe}" for probe, place in sick.failed.items()}
+    counts = Counter(requests=len(probes) + len(sentinel.errors))
+    failed = {
+        probe: f"step {place} of {probe.kind} {probe.key} via {probe.via}: {error}"
+        for probe, (place, error) in sick.failed.items()
+    }
     if not any(each.is_mild for each in sicknesses):
-        for key in [key for key, succeeded in sentinel.outcomes.items() if not succeeded]:
-            failed[Probe("SET", key, sound[0], COVERED_MS)] = (
-                f"the Sentinel client's write of {key}"
-            )
+        for key, error in sentinel.errors.items():
+            if error:
+                failed[Probe("SET", key, sound[0], COVERED_MS)] = (
+                    f"the Sentinel client's write of {key}: {error}"
+                )
     counts["failed"] = len(failed)
     if not failed:
         return Verdict(sicknesses, [], counts)
@@ -369,8 +380,8 @@ def judge(seed):
     dead.send(failed)
     dead.finish()
     violations = [
-        f"{text} fails, and succeeds with {faulty} killed"
+        f"{text}. With {faulty} killed it succeeds"
         for probe, text in failed.items()
-        if dead.failed.get(probe, 99) > sick.failed.get(probe, 0)
+        if probe not in dead.failed or dead.failed[probe][0] > sick.failed.get(probe, (0,))[0]
     ]
     return Verdict(sicknesses, violations, counts)
