@@ -562,7 +562,8 @@ class BatchCommit:
                 continue
             found = contents.get(each.receipt.key)
             taken_back = found is not None and is_used(each.receipt, found)
-            late = self._local.now >= each.deadline
+            # A silent origin cannot take it back, and its clients may be about to write elsewhere.
+            late = self._local.now >= each.deadline or each.origin in self._local.peers.suspected
             publishes = not self.planner.batch.publishing_steps.isdisjoint(steps)
             if taken_back or late or publishes or len(reply) > config.FORWARDED_REPLY_BYTES_MAX:
                 unfit.append(each)

@@ -223,7 +223,7 @@ class Forwarding:
     def _conclude(self, pending: Pending, outcome: bytes | Failed) -> None:
         if outcome:
             return pending.answer(outcome)
-        if self._local.now >= pending.begins_by:
+        if self._local.now >= pending.begins_by or pending.is_abandoned(self._local):
             return pending.answer(ABORTED)
         return self._add(pending)
 

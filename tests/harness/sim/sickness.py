@@ -215,7 +215,11 @@ REQUESTS: dict[str, Callable[[str], list]] = {
         dynamodb("GetItem", TableName="orders", Key=item(key)["Item"], ConsistentRead=True),
     ],
     "TransactWriteItems": lambda key: [
-        dynamodb("TransactWriteItems", TransactItems=[{"Put": item(key)}, {"Put": item(key + "b")}])
+        dynamodb(
+            "TransactWriteItems",
+            ClientRequestToken=key,
+            TransactItems=[{"Put": item(key)}, {"Put": item(key + "b")}],
+        )
     ],
 }
 TABLE = {
