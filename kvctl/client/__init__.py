@@ -11,6 +11,7 @@ pump.py        turns a session and its sockets
 session.py     the requests in flight, from the first attempt to the outcome; pure
 attempts.py    the states of a request's attempts, as a table
 routes.py      where a request may go
+sickness.py    which nodes are passed by, from what the nodes say of each other
 retries.py     which requests may be sent again, and when
 hedging.py     which requests may be at two nodes at once, and when
 clocks.py      the client's clock, and what time it is on the nodes

@@ -10,12 +10,23 @@ from math import inf
 from kvctl.client.call import Call
 from kvnode import config
 from kvnode.protocol.ranking import HedgeBudget, HedgeDelay
-from kvnode.protocol.requests import Failed, Get, Put, Scan
+from kvnode.protocol.requests import ClientRequest, Failed, Get, Hello, Put, Scan
 from kvnode.protocol.transactions import Transact, only_reads
 from kvnode.protocol.wire import Error
 
 VERDICTS = (Error.CONFLICT, Error.INVALID)
 """The errors that are about a request, and not about the node that tells them."""
+
+
+def depends_on_one_node(ask: ClientRequest) -> bool:
+    """Whether a request may fail for its first node alone, because no hedge would settle it."""
+    if type(ask) is Put:
+        return bool(ask.function or ask.condition or not ask.author)
+    if type(ask) is Scan:
+        return not ask.quick
+    if type(ask) is Transact:
+        return not only_reads(ask)
+    return type(ask) not in (Get, Hello)
 
 
 class Hedges:

@@ -2,7 +2,7 @@
 
 A key goes straight to its best owner (`kvnode/protocol/ranking.py`). A node that failed or kept silent a
 moment ago is the last choice for a while, and a request is not sent twice to one node
-while there is another one.
+while there is another one. Sick nodes come after sound ones (`sickness.py`).
 
 This module only chooses. `session.py` sends.
 """
@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kvctl.client.call import Call
+from kvctl.client.sickness import Sickness
 from kvnode.protocol.ranking import Ranking, outside_rack
 from kvnode.protocol.requests import Get, Put, Welcome, wants_local
 from kvnode.protocol.ring import Ring, hash_slot, shift_of
@@ -90,6 +91,8 @@ class Routes:
         "ranking",
         "reached",
         "shift",
+        "sick",
+        "sickness",
         "slow",
     )
 
@@ -97,6 +100,8 @@ class Routes:
         self.rack = rack
         self.ranking: Ranking[str] = Ranking()
         self.slow = self.ranking.slow
+        self.sickness = Sickness()
+        self.sick = self.sickness.grades
         self.members = endpoints
         """Every member's address. Until the ring is known these are the endpoints."""
         self.owners: list[tuple[str, ...]] = []
@@ -155,6 +160,19 @@ class Routes:
             self.overtaken(address, now)
         return mute
 
+    def trouble(self, address: str) -> int:
+        """0 for a sound node, and more for a worse one. The worst is one that neither its peers nor
+        this client hear.
+        """
+        is_mute = address in self.slow and address not in self.reached
+        if address in self.sickness.named and (is_mute or address in self.avoided):
+            return len(self.members) + 1
+        return self.sick.get(address, 0)
+
+    def passes_by(self, address: str) -> bool:
+        """Whether this node is sick, and another member is better."""
+        return address in self.sick and self.trouble(address) > min(map(self.trouble, self.members))
+
     def owners_for(self, ask: Get | Put | Transact) -> tuple[str, ...]:
         """The owners that may coordinate a request. For the quorum `local` there may be none."""
         owners = self.owners[hash_slot(ask.key) >> self.shift]
@@ -167,7 +185,8 @@ class Routes:
 
         There are two cases. A get or a put goes to the owners of its key. When none of them is
         left, another member may still reach one or stand in for it, which helps a request that lost
-        its connection and every request of mode `strong`. Anything else can go to every member.
+        its connection and every request of mode `strong`. It is the better choice, too, if all owners
+        are unfit. Anything else can go to every member.
         """
         ask = call.ask
         if not isinstance(ask, Get | Put | Transact):
@@ -179,7 +198,16 @@ class Routes:
             )
         if not owners and call.lost and not self._stays_in_rack(ask):
             return self._untried(self.members, call, now)
+        if self.sickness.unfit and self._has_no_fit_owner(ask) and not self._stays_in_rack(ask):
+            return self._untried(tuple(dict.fromkeys((*owners, *self.members))), call, now)
         return owners
+
+    def _has_no_fit_owner(self, ask: Get | Put | Transact) -> bool:
+        unfit = self.sickness.unfit
+        return all(
+            owner in unfit or self.trouble(owner) > len(self.members)
+            for owner in self.owners_for(ask)
+        )
 
     def best(self, call: Call, now: float) -> str:
         """The address to send this request to. When none is worth trying, it is the least bad."""
@@ -202,7 +230,9 @@ class Routes:
 
     def _untried(self, places: tuple[str, ...], call: Call, now: float) -> list[str]:
         tried, avoided = call.tried, self.avoided
-        if self.slow or self.rack:
+        if self.sick:
+            places = self.ranking.order(places, self.trouble)
+        elif self.slow or self.rack:
             places = self.ranking.order(places)
         return [p for p in places if p not in tried and avoided.get(p, 0.0) <= now]
 

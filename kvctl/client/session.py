@@ -40,7 +40,7 @@ from kvctl.client.attempts import (
 from kvctl.client.call import Call, Outcome
 from kvctl.client.clocks import UNKNOWN, Clocks, monotonic
 from kvctl.client.errors import Indeterminate, KvError, Overloaded, Refused, Unavailable, error_of
-from kvctl.client.hedging import VERDICTS, Hedges
+from kvctl.client.hedging import VERDICTS, Hedges, depends_on_one_node
 from kvctl.client.retries import Paused
 from kvctl.client.routes import Routes
 from kvctl.client.throttle import Throttle, Throttles
@@ -67,7 +67,7 @@ from kvnode.protocol.requests import (
 )
 from kvnode.protocol.ring import Ring, hash_slot
 from kvnode.protocol.transactions import Transact
-from kvnode.protocol.types import EVENTUAL, STRONG
+from kvnode.protocol.types import EVENTUAL, STRONG, NodeId
 from kvnode.protocol.wire import Condition, Error
 
 PATIENCE_S_MIN = 0.05
@@ -126,6 +126,7 @@ class Session:
         self._rng = Random(first_rid)
         self._endpoints = endpoints
         self._routes = Routes(endpoints, rack)
+        self._sickness = self._routes.sickness
         self.hedges = Hedges()
         self._clocks = Clocks()
         self._pending: dict[int, Call] = {}
@@ -198,11 +199,12 @@ class Session:
             if routes.rack and not routes.owners_for(ask):
                 self._end(call, Refused.of(causes.NO_LOCAL_OWNER(rack=routes.rack)))
                 return
-            if ask.mode == STRONG and (call.tried or routes.slow or address not in routes.reached):
+            reordered = routes.slow or routes.sick or call.tried
+            if ask.mode == STRONG and (reordered or address not in routes.reached):
                 address = self._await_sign_of_life(call)
                 if not address:
                     return
-            elif routes.avoided or routes.slow or call.tried:
+            elif reordered or routes.avoided:
                 address = routes.best(call, self.now)
         else:
             address = routes.best(call, self.now)
@@ -220,6 +222,9 @@ class Session:
             call.hedge_at = now + delay.ms / 1000
             if call.hedge_at < hedges.due_at:
                 hedges.due_at = call.hedge_at
+        sickness = self._sickness
+        if now >= sickness.stale_at.get(address, sickness.others_stale_at) and self._renews(call):
+            return
         if kind in NEED_TIME:
             ahead_ms, renew_at, expires_at = self._clocks.nodes.get(address, UNKNOWN)
             if now >= renew_at:
@@ -242,6 +247,23 @@ class Session:
             self._out[address].append(ask)
         else:
             self._out[address] = [ask]
+
+    def _renews(self, call: Call) -> bool:
+        """Ask a request's node anew who is sick. True if the request waits for the answer."""
+        waits = self._needs_report(call)
+        if waits:
+            self._advance(call, AttemptEvent.GREET)
+            self.ask_time(call.address)
+        elif self._sickness.is_due(call.address, self.now):
+            self._send_hello(call.address)
+        return waits
+
+    def _needs_report(self, call: Call) -> bool:
+        """Whether a request would depend on a node that may have fallen sick since it was asked."""
+        if call.pinned or not depends_on_one_node(call.ask):
+            return False
+        is_member = call.address in self._routes.members
+        return is_member and self._sickness.is_outdated(call.address, call.began)
 
     def _needs_probe(self, call: Call) -> bool:
         """Whether a write has to wait for a sign of life: at a paused node nothing could rule it out."""
@@ -309,9 +331,19 @@ class Session:
 
     def _greet(self, address: str) -> None:
         """Ask a node who it is, what time it has, and for its ring."""
+        self._clocks.ask(address, self._send_hello(address), self.now)
+
+    def _send_hello(self, address: str) -> int:
+        """Ask a node who is sick. Returns the request id, without which its clock is not read."""
         rid = self.next_rid()
-        self._clocks.ask(address, rid, self.now)
+        self._sickness.ask(address, rid, self.now)
         self._out.setdefault(address, []).append(Hello(rid))
+        return rid
+
+    def passes_by(self, node: str) -> bool:
+        """Whether the member of this name is sick, and another one is better."""
+        member = self.ring and self.ring.member(NodeId(node))
+        return member is not None and self._routes.passes_by(member.address)
 
     def _follow(self, address: str) -> None:
         """Ask this node for the ring, which has changed, unless another one was asked just now."""
@@ -326,6 +358,10 @@ class Session:
         clocks.learn(address, welcome, heard_at)
         (self.hedges.take_puts.add if welcome.hedges else self.hedges.take_puts.discard)(address)
         self._learn(welcome)
+        self._sickness.learn(address, welcome, self._routes.members)
+        for sick in sorted(self._routes.sick):
+            if self._sickness.is_due(sick, now):  # it gets no request that could take a Hello along
+                self._send_hello(sick)
         unnamed, self._unnamed = self._unnamed, []
         for call in unnamed:
             if call.began >= clocks.date.expires_at:
@@ -333,7 +369,7 @@ class Session:
             elif call.outcome is None:
                 naming.give_name(call, clocks.wall_ms(now))
         for call in self._awaiting_welcome(address):
-            if self._needs_probe(call):
+            if self._needs_probe(call) or self._needs_report(call):
                 self.ask_time(address)
             elif clocks.knows(address, call.began):
                 self._advance(call, AttemptEvent.WELCOME)
@@ -649,8 +685,10 @@ class Session:
         ask = call.ask
         sent = call.state in AT_NODE
         safe = isinstance(ask, Get | Put | Transact) and retries.may_repeat(ask, maybe_applied=sent)
-        if call.pinned or not safe:
+        if call.pinned or (sent and not safe):
             return
+        if self._shuns_sicker_nodes(call) and not self._next_nodes(call):
+            return  # it waits for sick owners itself, and they are no better choice
         self._routes.silent(call.address, self.now)
         self._send_elsewhere(call.address)
         self._ask_another(call)
@@ -754,7 +792,15 @@ class Session:
 
     def _next_nodes(self, call: Call) -> list[str]:
         passed = self._passed_over(call)
-        return [each for each in self._routes.open_to(call, self.now) if each not in passed]
+        nodes = [each for each in self._routes.open_to(call, self.now) if each not in passed]
+        if self._shuns_sicker_nodes(call):
+            trouble = self._routes.trouble
+            return [each for each in nodes if trouble(each) <= trouble(call.address)]
+        return nodes
+
+    def _shuns_sicker_nodes(self, call: Call) -> bool:
+        """Whether some nodes are sick, and that of a request has just reported, so that it runs."""
+        return bool(self._routes.sick) and self._sickness.is_recent(call.address, self.now)
 
     def _ask_another(self, call: Call) -> None:
         """Send a request to the next node, if there is one, and go on listening for the present one."""

@@ -1,7 +1,8 @@
 """The state of one watch: which node to ask, which keys to read, and what has changed.
 
 Promises: after any failure everything is read again, but at most once in `every` seconds. So a watch
-polls where nodes cannot notify it. Never: sends anything: `Operations._watch_once` does.
+polls where nodes cannot notify it. It leaves a sick node. Never: sends anything:
+`Operations._watch_once` does.
 """
 
 from __future__ import annotations
@@ -47,6 +48,8 @@ class KeyWatch:
         self.notified = False
         """Whether that member is known to offer watches."""
         self._next_node: str | None = None
+        self._leaves = False
+        """Whether that member is sick, so that its next answer is the last."""
         self._cursor = 0
         self.everything = True
         self.keys: list[bytes] = []
@@ -79,18 +82,20 @@ class KeyWatch:
         self._wall_ms = session.wall_ms()
         until_expiry = min(self._expiries.values(), default=math.inf) - self._wall_ms
         wait_ms = int(min(1000 * within_s, 1000 * WAIT_S, max(until_expiry, EXPIRY_PAUSE_MS)))
+        self._leaves = self.node is not None and session.passes_by(self.node)
+        is_urgent = self._leaves or (self.everything and self._cursor)
         return WatchKeys(
             rid=session.next_rid(),
             name=self.name,
             prefix=self.prefix,
             cursor=self._cursor,
-            wait_ms=0 if self.everything and self._cursor else max(wait_ms, 0),
+            wait_ms=0 if is_urgent else max(wait_ms, 0),
             db=session.db,
         )
 
     def take_changes(self, outcome: object) -> None:
         """Note what has to be read."""
-        if isinstance(outcome, KeysChanged):
+        if isinstance(outcome, KeysChanged) and not self._leaves:
             expired = [key for key, at in self._expiries.items() if at <= self._wall_ms]
             self._cursor = outcome.cursor
             self.everything |= outcome.everything

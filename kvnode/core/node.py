@@ -305,6 +305,7 @@ class Node:
             own_state=self.own_state,
             outside=self.shaping.outsiders.members,
             why_register=self._registering.reaper.why,
+            sick=self.membership.health.sick_members,
             allows_faults=breakable is not None,
         )
 

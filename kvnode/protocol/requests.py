@@ -518,6 +518,9 @@ class Welcome(Wire, frozen=True, tag=20):
     """As whom the client has connected. Empty if the node is older, or asks for no credentials."""
     allows_faults: bool | None = None
     """None if the node is older."""
+    sick: Annotated[tuple[NodeId, ...], Meta(max_length=config.MEMBERS_MAX)] | None = None
+    """The members whose answers do not reach it in time, and itself if its own disk is slow. None if
+    the node is older."""
 
 
 class Answer(Struct, frozen=True, array_like=True, gc=False):

@@ -111,6 +111,12 @@ class Health:
         found[self._local.me] = self.disk_troubled_at
         return {node for node, at in found.items() if at is not None and at >= moment}
 
+    def sick_members(self) -> tuple[NodeId, ...]:
+        """What clients are told: the sick peers, and this node if its own disk is slow."""
+        local, at = self._local, self.disk_troubled_at
+        has_slow_disk = at is not None and local.now - at < config.SICK_FOR_MS
+        return (*local.peers.sick, local.me) if has_slow_disk else tuple(local.peers.sick)
+
     def view(self, peer: NodeId) -> LinkView | None:
         """What is known of a peer's link, for reports."""
         link, now = self._links.get(peer), self._local.now

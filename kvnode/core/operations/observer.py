@@ -78,10 +78,11 @@ class Observer:
         own_state: OwnState,
         outside: Callable[[], tuple[Member, ...]],
         why_register: Callable[[bytes], str],
+        sick: Callable[[], tuple[NodeId, ...]],
         allows_faults: bool,
     ) -> None:
         """`outside`: the nodes that are known and are no members. `why_register`: why a deleted
-        register is still here.
+        register is still here. `sick`: the members that clients should pass by.
         """
         self._local = local
         self._vitals = vitals
@@ -96,6 +97,7 @@ class Observer:
         self._look_at: Millis = 0.0
         self._outside = outside
         self._why_register = why_register
+        self._sick = sick
         self._allows_faults = allows_faults
 
     def rows_for_clients(self) -> tuple[Handled, ...]:
@@ -147,6 +149,7 @@ class Observer:
             identity=hello.identity,
             role=hello.role,
             allows_faults=self._allows_faults,
+            sick=self._sick(),
         )
         local.outbox.send(client, welcome)
 
