@@ -36,7 +36,9 @@ SETTLING = ENDINGS - {COMMIT}
 class Serving(Protocol):
     """A task (`tasks/scheduler.py`)."""
 
-    serves: Callable[[], Requests]
+    @property
+    def serves(self) -> Callable[[], Requests]:
+        """Tells the requests for which it writes."""
 
 
 class AbandonedWrites:
