@@ -28,8 +28,10 @@ def tell(stage: Stage) -> None:
         stage.kvctl("backup", "restore", path, "--dry-run")
         restored = stage.kvctl("backup", "restore", path, "--yes")
         stage.claim("the backup is restored", restored.exit == 0)
+        stage.say("The same restore is tried once more.")
         again = stage.kvctl("backup", "restore", path, "--yes")
         stage.claim("a cluster that has keys is refused", again.exit == 8)
+    stage.say("\nWhat has the backup brought back?")
     with stage.client() as client:
         stage.claim_there("all that was acknowledged before the backup is there", client, before)
         stage.kvctl("get", *ACCOUNTS)

@@ -89,6 +89,7 @@ class Captions:
         if self._screen == OUTPUT:
             self.add("\n".join(abridged(ran.out)))
             self.add("\n".join(abridged(ran.err)), "warn")
+            self.add(f"(exit {ran.exit})" if ran.exit else "", "warn")
         self.look(shot)
 
     def add(self, text: str, tone: str = "plain") -> None:

@@ -122,7 +122,7 @@ def tell(stage: Stage) -> None:
     stage.kvctl("tables")
     for scene in SCENES:
         stage.title(scene.title)
-        stage.show(Syntax(inspect.getsource(scene.wrong), "python"))
+        stage.show(Syntax(inspect.getsource(scene.wrong), "python", word_wrap=True))
         calm = play(db, scene, scene.wrong, "calm")
         stage.say(f"While all is well, the stock is {calm} of {scene.stock}. Now comes a fault:")
         stage.kvctl("fault", *scene.fault.split(), "--for", "2m", "--yes", screen=OUTPUT)
@@ -135,7 +135,7 @@ def tell(stage: Stage) -> None:
         )
         stage.say("The mended function meets the same fault:")
         for shown in (scene.mended, with_backoff) if scene.wrong is load else (scene.mended,):
-            stage.show(Syntax(inspect.getsource(shown), "python"))
+            stage.show(Syntax(inspect.getsource(shown), "python", word_wrap=True))
         found = play(db, scene, scene.mended, "mended")
         stage.claim(f"{name}_mended holds: {found} of {scene.stock}", found == scene.stock)
         stage.kvctl("fault", "heal", "--all")

@@ -85,7 +85,7 @@ def split(stage: Stage, room: Room, nodes: list[str], owners: list[str]) -> None
     stage.claim("the side with two of its three owners goes on", goes_on(stage, room))
     granted = {node for began, _, node in room.turns if began > cut + LEASE_S}
     stage.claim("the other side gets no lock", granted.isdisjoint(minor))
-    stage.say("\nThe network heals.")
+    stage.say("\nNow the network heals.")
     stage.kvctl("fault", "heal", "--all")
     stage.wait("all nodes up", stage.all_up)
 

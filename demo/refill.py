@@ -19,11 +19,11 @@ def tell(stage: Stage) -> None:
         stage.say(f"\n{NODE} holds {before} keys. It is killed, and its data directory is deleted.")
         wiped = stage.kvctl("fault", "wipe", NODE, "--yes")
         stage.claim(f"the disk of {NODE} is gone", wiped.exit == 0 and bool(before))
-        stage.kvctl("fault", "restart", NODE)
         stage.say(
-            "It is back with an empty disk. A Merkle tree could skip nothing there, so the other\n"
+            "It comes back with an empty disk. A Merkle tree could skip nothing there, so the other\n"
             "replicas send whole partitions as files. Nobody has to ask for that."
         )
+        stage.kvctl("fault", "restart", NODE)
         stage.claim(
             f"{NODE} holds its {before} keys again",
             stage.wait(f"the keys of {NODE}", lambda: keys(stage) == before, 60),

@@ -44,14 +44,15 @@ def replace(stage: Stage, dead: str, writer: Writer) -> str:
     stage.say(f"\n{dead} is killed, and its disk is gone: it will not come back.")
     stage.kvctl("fault", "wipe", dead, "--yes")
     earlier = len(writer.acknowledged)
-    begun = viewer.now()
+    begun, shown_s = viewer.now(), viewer.shown_s
     stage.wait(f"the others to call {dead} down", lambda: row_of(stage, dead)["state"] == "down")
     held = row_of(stage, dead)["partitions"]
     stage.say(
         f"Nothing moves by itself: {dead} may have been on its way back. An operator decides."
     )
     new = str(stage.kvctl("node", "add", "-o", "json", show=False).json["node"])
-    stage.kvctl("cluster", "replace", dead, new)
+    stage.say(f"The operator starts {new}, and lets it take the place of {dead}.")
+    stage.kvctl("cluster", "replace", dead, new, awaits="staged: ")
     plan = planned(stage)
     one_to_one = {(move["from"], move["to"]) for move in plan["moves"]} == {(dead, new)}
     stage.claim(
@@ -66,7 +67,10 @@ def replace(stage: Stage, dead: str, writer: Writer) -> str:
         earlier < before_move < len(writer.acknowledged),
     )
     took_s = viewer.now() - begun
-    stage.claim(f"fully replicated {took_s:.0f} s after the kill", took_s < WHOLE_WITHIN_S)
+    reading_s = viewer.shown_s - shown_s
+    stage.claim(
+        f"fully replicated {took_s:.0f} s after the kill", took_s - reading_s < WHOLE_WITHIN_S
+    )
     members = [n["id"] for n in stage.status()["nodes"] if n["member"] != "outside"]
     stage.claim(
         f"{dead} has been replaced by {new}",

@@ -27,6 +27,7 @@ def tell(stage: Stage) -> None:
         fill(stage, shop)
         expected = contents(shop)
         stage.claim(f"database {SHOP} has {len(expected)} keys", len(expected) == 2 * PRODUCTS + 2)
+        stage.say("\nTwo services start: the autoscaler, and a backup every ten seconds.")
         writer = Writer(client.database(ORDERS), b"order", PAUSE_S)
         with (
             writing(writer),

@@ -28,6 +28,8 @@ class Viewer:
         self.is_watching = False
         """Whether a person sees the console. Known after the first cue."""
         self.has_left = False
+        self.shown_s = 0.0
+        """For how long the story has waited for cues to be shown, outside of pauses."""
         self._playing = threading.Event()
         self._playing.set()
         self._pauses: tuple[float, float | None] = 0.0, None
@@ -43,7 +45,9 @@ class Viewer:
             sys.stdout.write(f"{cue.line}\n")  # in one piece, because other threads print too
             sys.stdout.flush()
             if not cue.timed:
+                since = self.now()
                 self.is_watching = self._replies.get() == WATCHED
+                self.shown_s += self.now() - since
         if self.has_left:
             raise ConsoleClosed
 

@@ -23,7 +23,15 @@ from kvctl.console.screens.output import OutputPage
 from kvctl.console.story import Story
 from kvctl.console.widgets.keybar import KeyBar
 from kvctl.console.widgets.screennames import ScreenNames
-from kvctl.console.widgets.tones import DIM, Line, clean, cut_middle, line_width, text_of, tone_of
+from kvctl.console.widgets.tones import (
+    CUT,
+    DIM,
+    Line,
+    clean,
+    line_width,
+    text_of,
+    tone_of,
+)
 from kvctl.scenarios.cues import (
     CAPTION_ROWS,
     OUTPUT,
@@ -247,7 +255,8 @@ class PlayerConsole(Console):
         head = [(f" {self.cue.scene} ", "ground on accent")]
         if self.cue.command:
             room = width - line_width(head) - len(note)
-            head.append((cut_middle(f" $ kvctl {clean(self.cue.command)}", room), "accent"))
+            command = f" $ kvctl {clean(self.cue.command)}"
+            head.append((command if len(command) <= room else command[: room - 1] + CUT, "accent"))
         gap = " " * (width - line_width(head) - len(note))
         return [(*head, gap, (note, "warn")), *caption_lines(self.cue, width, self.caption_rows)]
 

@@ -70,7 +70,8 @@ def assert_played(played: Played) -> None:
 
 
 @pytest.mark.parametrize(
-    "name", [n if n in IN_CI else pytest.param(n, marks=pytest.mark.slow) for n in STORIES]
+    "name",
+    [n if n in IN_CI else pytest.param(n, marks=pytest.mark.slow) for n in (*STORIES, "tour")],
 )
 def test_a_demo_plays_in_the_console(name: str) -> None:
     """At 80x24 each caption and claim is shown whole, with its picture. At the end all nodes run."""

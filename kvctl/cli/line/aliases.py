@@ -110,6 +110,15 @@ INSTEAD = {
     "config get-contexts": "kvctl config view",
     "config current-context": "kvctl config view --origin",
     "config use-context": "kvctl config use NAME",
+    **dict.fromkeys(
+        ("cluster add", "cluster grow", "cluster shrink", "cluster scale"),
+        "kvctl cluster resize N, or kvctl cluster join NODE for a node that runs",
+    ),
+    **dict.fromkeys(
+        ("scenario new", "scenario init", "scenario cat"),
+        "kvctl scenario show split-writeable > mine.toml",
+    ),
+    "scenario play": "kvctl scenario run FILE --dashboard",
     # The words of a textbook.
     "gossip": "kvctl node ls --matrix, :gossip in kvctl dashboard, or kvctl learn gossip",
     **dict.fromkeys(

@@ -83,8 +83,9 @@ def resize(
         str(data["keys_moved"]),
     )
     kept = (f"the directories of stopped nodes stay in {show(str(local.path))}",) * bool(stopped)
+    moved = (f"KEYS_MOVED is an estimate, of {data['keys']} keys in all",) * bool(data["keys"])
     columns = ("SIZE", "MEMBERS", "STOPPED", "REPLICAS_MOVED", "KEYS_MOVED")
-    ctl.show(View("cluster.resize", data, Table(columns, (row,), below=kept)))
+    ctl.show(View("cluster.resize", data, Table(columns, (row,), below=(*moved, *kept))))
     if len(members) != wanted:
         raise Refused(
             f"the change was cancelled, or another followed: there are {len(members)} members"

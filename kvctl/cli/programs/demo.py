@@ -27,6 +27,10 @@ if TYPE_CHECKING:
 
 AnyPlayer = TypeVar("AnyPlayer", bound="PlayerConsole")
 TRADEOFFS = "What R, W and the modes cost: stale reads, failures and latency, measured"
+LISTED = (
+    "To watch one in the console, with captions: kvctl demo NAME --dashboard",
+    "To write your own: kvctl scenario show split-writeable > mine.toml",
+)
 
 
 def register(app: typer.Typer) -> None:
@@ -55,11 +59,11 @@ def demo(
     list_them: Annotated[bool, typer.Option("--list", help="List the demos.")] = False,
     no_mouse: NoMouse = False,
 ) -> None:
-    """List or run the failure demos."""
+    """List or run the failure demos, as text or in the console."""
     from kvctl_demo import STORIES, TOUR, film, run
     from kvctl_demo.stage import HOME
 
-    from kvctl.output import Table, View
+    from kvctl.output import Table, View, suggest
 
     if name is None and (dashboard or step):
         name = "tour"
@@ -72,7 +76,7 @@ def demo(
         )
         data = {"stories": [{"name": story, "title": title} for story, title in rows]}
         lines = tuple(data["stories"])
-        return ctl.show(View("demo", data, Table(("NAME", "STORY"), rows), lines))
+        return ctl.show(View("demo", data, Table(("NAME", "STORY"), rows, below=LISTED), lines))
     if name == "tradeoffs":
         if dashboard or step:
             raise Usage("tradeoffs is a table, and has no steps to watch", "kvctl demo tradeoffs")
@@ -87,8 +91,10 @@ def demo(
             film.run() if is_played else play("film", ("demo", name), mouse=not no_mouse)
         )
     if name != "tour" and name not in STORIES:
-        names = ", ".join(STORIES)
-        raise Usage(f"there is no demo {name!r}: choose one of {names}, tradeoffs, tour or film")
+        raise Usage(
+            f"there is no demo {name!r}: choose one of {', '.join(STORIES)}, tradeoffs, tour or film",
+            suggest("kvctl scenario run {} --dashboard", name) if name.endswith(".toml") else "",
+        )
     if dashboard:
         need_terminal()
         raise typer.Exit(play("demo", ("demo", name), step=step, mouse=not no_mouse))

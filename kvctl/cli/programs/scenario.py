@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from kvctl.scenarios.verdict import Verdict
 
 PLACES = ("sim", "cluster")
+TO_COPY = "kvctl scenario show NAME prints a file to copy. That of split-writeable has captions and comments."
 
 
 def register(app: typer.Typer) -> None:
@@ -60,7 +61,7 @@ def ls(ctl: Ctl) -> None:
         for name, s in found.items()
     )
     columns = ("NAME", "NODES", "SECONDS", "MODE", "FAULTS", "ABOUT")
-    table = Table(columns, rows, frozenset(("NODES", "SECONDS", "FAULTS")))
+    table = Table(columns, rows, frozenset(("NODES", "SECONDS", "FAULTS")), below=(TO_COPY,))
     ctl.show(View("scenario-ls", {"scenarios": lines}, table, lines))
 
 
