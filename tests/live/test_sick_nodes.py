@@ -1,5 +1,6 @@
 """Two of five real nodes are sick. Puts in mode eventual succeed, as they do when those two are dead."""
 
+import asyncio
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -33,6 +34,11 @@ def failures(client, prefix, count):
         return [error for error in pool.map(put, range(count)) if error]
 
 
+async def node_of_async_status(running):
+    async with running.async_client() as client:
+        return (await client.admin.status()).asked
+
+
 @pytest.mark.parametrize(
     ("first", "second"),
     [(late, hanging_disk), *later((hanging_disk, hanging_disk), (late, late))],
@@ -50,4 +56,5 @@ def test_eventual_puts_succeed_beside_two_sick_nodes(first, second):
         print(f"{PUTS - len(failed)} of {PUTS} puts have succeeded")
         assert len(failed) <= PUTS // 100, failed
         assert running.client().admin.status().asked not in ("n1", "n2")
+        assert asyncio.run(node_of_async_status(running)) not in ("n1", "n2")
         running.kill(["n1", "n2"])  # a clean stop would wait for the disk

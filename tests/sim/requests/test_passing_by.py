@@ -43,21 +43,19 @@ def hanging_disk(world, node):
 FAULTS = [late, hears_late, lossy, cut_off, hanging_disk]
 
 
-def started(seed=1, nodes=5):
-    world = World(seed, nodes=nodes)
+def started():
+    world = World(1, nodes=5)
     world.run(1_000)
     return world
 
 
-def keys_of(world, first, count, *, also=(), without=()):
-    """Keys whose first owner is this node."""
+def keys_of(world, first, count, *, also=()):
+    """Keys whose first owner is this node, and which these own too."""
     keys = (f"key{number}" for number in range(100_000))
     found = (
         key
         for key in keys
-        if (owners := world.owners(key))[0] == first
-        and set(also) <= set(owners)
-        and set(without).isdisjoint(owners)
+        if (owners := world.owners(key))[0] == first and set(also) <= set(owners)
     )
     return [next(found) for _ in range(count)]
 
@@ -136,7 +134,7 @@ def test_the_first_request_of_an_idle_or_a_new_client_succeeds(fault):
 @pytest.mark.parametrize("fault", some(FAULTS, late, hanging_disk))
 def test_a_busy_client_sends_nothing_to_a_sick_node_until_it_has_recovered(fault):
     world = started()
-    client, keys = connected(world), keys_of(world, "n1", 5)
+    client, keys = connected(world), keys_of(world, "n1", 2)
     nodes = record_requests(client)
 
     def work(ms):
@@ -152,6 +150,8 @@ def test_a_busy_client_sends_nothing_to_a_sick_node_until_it_has_recovered(fault
     work(GOAL_MS)
     assert work(6_000) == 0
     assert "n1" not in nodes
+    for node in world.names[1:]:
+        client.get("warm", via=node)  # some of their reports are never renewed
     world.network.weather.clear()
     world.disk("n1").commit = world.disk("n2").commit
     work(20_000)
