@@ -93,11 +93,15 @@ def register_read(told: m.Explained) -> Iterator[str]:
         f"a register: written in mode strong only; {need} of {owners} owners decide. A read there "
         f"would return:"
     )
-    newest = max(alike)
-    have = ", ".join(map(show, alike[newest]))
     if answering < need:
         yield f"  Unavailable: {answering} of the owners answer"
-    elif (intent := values[newest].intent) and intent.staged and not intent.committed:
+        return
+    if not alike:
+        yield "  no value: none of the owners that answer has accepted one"
+        return
+    newest = max(alike)
+    have = ", ".join(map(show, alike[newest]))
+    if (intent := values[newest].intent) and intent.staged and not intent.committed:
         yield f"  {_value(values[newest])}   unless the transaction that has locked it commits"
     elif len(alike[newest]) >= need:
         yield f"  {_value(values[newest])}   accepted by {have}"

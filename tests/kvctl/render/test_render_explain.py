@@ -158,6 +158,21 @@ def test_explain_is_calm_about_a_register_with_one_owner_down() -> None:
     assert read(N1) == "  Unavailable: 1 of the owners answer"
 
 
+def test_explain_speaks_of_a_side_on_which_no_owner_has_accepted_a_value() -> None:
+    """Such as that of a node which was cut off before the first write of a register."""
+
+    def read(*up: NodeId) -> str:
+        replicas = tuple(
+            ReplicaState(node, "absent" if node in up else "unreachable", b"", b"")
+            for node in (N1, N2, N3)
+        )
+        told = Explained(1, 1, slot=0, partition=0, owners=(N1, N2, N3), replicas=replicas)
+        return [*register_read(told)][-1]
+
+    assert read(N1) == "  Unavailable: 1 of the owners answer"
+    assert read(N1, N2) == "  no value: none of the owners that answer has accepted one"
+
+
 def test_explain_calls_an_expired_value_expired() -> None:
     """And says that a read finds nothing, as a read does."""
     record = encode_record((Version(1, WALL << 16, {}, b"v", WALL + 1000),))
