@@ -342,7 +342,7 @@ class Session:
 
     def passes_by(self, node: str) -> bool:
         """Whether the member of this name is sick, and another one is better."""
-        member = self.ring and self.ring.member(NodeId(node))
+        member = None if self.ring is None else self.ring.member(NodeId(node))
         return member is not None and self._routes.passes_by(member.address)
 
     def _follow(self, address: str) -> None:
