@@ -281,6 +281,10 @@ test-groups: setup
 test-naming: setup
 	$(BIN)/kvctl simulate --clients sentinel --profile hostile --nodes 5 --seconds 40 --seed $(or $(FOR),1..300)
 
+# 300 seeds (or FOR=FIRST..LAST) of sick nodes, and as many of load without a fault: a quarter of an hour.
+test-sick: setup
+	SICK_SEEDS=$(or $(FOR),1..300) LOAD_SEEDS=$(or $(FOR),1..300) $(PYTEST) --dist load -n 2 tests/sim/requests/test_sick.py
+
 # 200 seeds (or FOR=FIRST..LAST) of random keys in the console: five seconds each.
 test-console-seeds: setup
 	CONSOLE_SEEDS=$(or $(FOR),1..200) $(BIN)/pytest tests/console/test_monkey.py

@@ -40,6 +40,7 @@ class Link(Struct, gc=False):
     said: BeatHealth | None = None
     """None if it speaks an older protocol."""
     rtt_ms: Millis = 0
+    previous_rtt_ms: Millis = 0
     clock_ahead_ms: int | None = None
     """How far its steady clock is ahead, as measured while the link was quick."""
     late_ms: Millis = 0
@@ -53,6 +54,13 @@ class Link(Struct, gc=False):
         gaps = (self.missed & ~(self.missed << 1)).bit_count()
         is_recent = self.missed & (1 << config.LOSS_RECENT_BEATS) - 1
         return 100 * self.missed.bit_count() // config.LOSS_BEATS if gaps > 1 and is_recent else 0
+
+    def excuse(self, now: Millis) -> None:
+        """The peer says that it is behind with its own work. That explains a silence, and one long round trip."""
+        self.confirmed_at = now
+        self.rtt_ms = min(self.rtt_ms, self.previous_rtt_ms)
+        self.late_ms = min(self.late_ms, self.rtt_ms)
+        self.troubled_at = None
 
     def note_heartbeat(self, number: int) -> bool:
         """A direct heartbeat has come. False if a newer one has overtaken it."""
@@ -78,7 +86,7 @@ class Health:
         self._behind_at: Millis = 0
         """When this node was last late with its own turns or sockets. No earlier time is held against a peer."""
         self._resumed_at: Millis = 0
-        """When it last went on after it had stood still."""
+        """When it last went on after a pause or a long turn. No earlier time is held against its disk."""
         self._reading_at: Millis = 0
         """When it last read its sockets."""
         self.disk_ms: Millis = 0
@@ -152,9 +160,11 @@ class Health:
         link.heard_at = local.now
         link.steady_ms = alive.steady_ms
         link.said = said = beat.health
-        if said is None or said.is_behind:
+        if said is None:
             link.confirmed_at = local.now
             link.rtt_ms = link.late_ms = 0
+        elif said.is_behind:
+            link.excuse(local.now)
         elif said.echo_ms <= local.steady:
             self._note_echo(link, said)
 
@@ -165,6 +175,7 @@ class Health:
         self._notice_own_delay(local.now)
         if sent_at < self._behind_at:
             return
+        link.previous_rtt_ms = link.rtt_ms
         link.rtt_ms = max(0, local.now - sent_at - said.held_ms)
         ahead_ms = link.steady_ms - local.steady
         if link.rtt_ms < config.QUICK_RTT_MS:
@@ -181,7 +192,7 @@ class Health:
 
     def _notice_own_delay(self, now: Millis) -> None:
         local, passed = self._local, now - self._ticked_at
-        if passed > config.STALL_MS:
+        if passed > config.BEHIND_MS:
             self._resumed_at = now
         if passed > config.STALL_MS or local.deaf:
             local.peers.excused_at = now

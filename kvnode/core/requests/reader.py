@@ -102,7 +102,7 @@ class Reader:
         self._hedges: deque[tuple[Millis, int]] = deque()
         """Reads, and since when they wait for a hedge; in the order of time."""
         self._late: list[tuple[Millis, int]] = []
-        """A heap of the times at which the sick owners of a read are late, with its id."""
+        """A heap of the times at which the owners of a read are late, with its id."""
         self._last_calls: deque[tuple[Millis, int]] = deque()
         """Reads, and until when they wait for silent owners; in the order of time."""
 
@@ -231,8 +231,8 @@ class Reader:
         quorum.deadline = deadline
         rid = self.ledger.open(quorum, deadline)
         self._hedges.append((self._local.now, rid))
-        if self._local.peers.sick and self._local.peers.any_sick(quorum.peers):
-            heappush(self._late, (owners_are_late_at(quorum.started, deadline, any_sick=True), rid))
+        any_sick = self._local.peers.any_sick(quorum.peers)
+        heappush(self._late, (owners_are_late_at(quorum.started, deadline, any_sick=any_sick), rid))
         missing = len(quorum.peers) if quorum.sides else quorum.need - quorum.have
         if not quorum.lost:
             return self._question(rid, quorum, quorum.ask_first(missing))
@@ -255,12 +255,14 @@ class Reader:
                     )
 
     def _pass_late_owners(self, rid: int, quorum: GetQuorum) -> None:
-        """Sick owners keep a read waiting. Their links may have lost the question, and fallbacks may have what
+        """If sick owners keep a read waiting, their links may have lost the question, and fallbacks may have what
         was written beside them. They stay awaited.
         """
         local, owners = self._local, quorum.uncounted_owners
-        self._question(rid, quorum, quorum.waiting)
         heappush(self._late, (local.now + config.LATE_OWNER_MS / 2, rid))
+        if not local.peers.any_sick(quorum.waiting):
+            return
+        self._question(rid, quorum, quorum.waiting)
         if not quorum.sloppy:
             return
         known = {local.me, *(quorum.called or ()), *local.peers.out(EVENTUAL), *local.peers.sick}

@@ -87,6 +87,8 @@ class SimDisk(Contents):
         self._opened = 0
         """How often it was opened. A commit of an earlier boot means nothing to this one."""
         self._stalled_until: Tenths = 0
+        self._began_at: Tenths = 0
+        self._last_took: Tenths = 0
         self._fail_next = False
         self._full = False
         self.written = 0
@@ -367,6 +369,7 @@ class SimDisk(Contents):
     def _begin(self) -> None:
         """Commit all that is pending, as one group."""
         self._committing = True
+        self._began_at = self._timeline.now
         low, high = self.commit
         last = self._pending[-1][0]
         wait = low + int(self._rng.random() * (high - low + 1))
@@ -383,9 +386,15 @@ class SimDisk(Contents):
             self.durable, writes, aside = self._pending.popleft()
             self._persist(writes, aside)
         self._committing = False
+        self._last_took = self._timeline.now - self._began_at
         if self._pending:
             self._begin()
         return self.on_commit()
+
+    @property
+    def slowest_commit(self) -> Tenths:
+        """The time of the last commit, or of the one under way if that is longer."""
+        return max(self._last_took, self._timeline.now - self._began_at if self._committing else 0)
 
     def _fail(self, why: str) -> None:
         self._fail_next = False

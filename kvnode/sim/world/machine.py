@@ -70,10 +70,15 @@ class Surroundings(NamedTuple):
 
 
 class TurnMeter(Instruments):
-    """Tells a node how much of a gap between two turns was the first one's work."""
+    """Tells a node what a real one measures: the time of its own work, and of its disk."""
 
-    def __init__(self, busy_until: Callable[[], Tenths]) -> None:
+    def __init__(self, busy_until: Callable[[], Tenths], disk: SimDisk) -> None:
+        self._disk = disk
         self._busy_until = busy_until
+
+    def disk_was_slow(self, began: Millis, ended: Millis) -> bool:
+        """A write may wait for the commit before its own."""
+        return 3 * millis(self._disk.slowest_commit) >= ended - began
 
     def worked_ms(self, began: Millis, ended: Millis) -> Millis:
         return max(0, min(millis(self._busy_until()), ended) - began)
@@ -158,7 +163,7 @@ class SimNode:
             functions=FUNCTIONS,
             generation=self._first_ring.generation(self.name),
         )
-        self.local.activity.instruments = TurnMeter(lambda: self._busy_until)
+        self.local.activity.instruments = TurnMeter(lambda: self._busy_until, self.disk)
         if around.upgrading:
             self.local.protocol = rng.randint(OLDEST_PROTOCOL, MEMBER_PROTOCOL)
         self.node = Node(

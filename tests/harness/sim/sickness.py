@@ -152,16 +152,23 @@ def popped(key):
     return send
 
 
-def published(channel):
+def published(channel, tries=3):
+    """A subscriber that may have missed a message is disconnected, and subscribes again."""
+
     def send(run, via, then):
         wire, heard = run.world.node(via).door.connect(), []
         wire.on_message = lambda message: heard.append(isinstance(message, list))
         publish = redis(f"PUBLISH {channel} news")
 
+        def conclude(error):
+            if heard == [False] and tries > 1:
+                return published(channel, tries - 1)(run, via, then)
+            return then(None if heard[:1] == [True] else error or "no message")
+
         def on_subscribed(error):
             if not error:
                 publish(run, run.sound[0], lambda _: None)
-            run.after(1_000, lambda: then(None if heard[:1] == [True] else error or "no message"))
+            run.after(1_000, conclude, error)
 
         packet(wire, [f"SUBSCRIBE {channel}"], on_subscribed)
 
