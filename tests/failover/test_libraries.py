@@ -1,5 +1,5 @@
 """Each library starts while its first Sentinel names nobody, and goes on while the named node is stopped,
-killed, paused or cut off.
+killed, paused, cut off or late, or its disk hangs.
 """
 
 from __future__ import annotations
@@ -22,7 +22,8 @@ from tests.conftest import eventually
 from tests.failover.manual import block_of
 
 LIBRARIES = Path(sys.prefix) / "failover"
-FAULTS = ("stop", "kill", "pause", "partition")
+FAULTS = {"stop": (), "kill": (), "pause": (), "partition": (), "delay": (2,), "slow_disk": (20,)}
+"""Each method of the fixture, and its amount."""
 WITHIN_S = 60
 PREFETCHED = 6
 """A job that is being popped is at most so far ahead of the last one that has run."""
@@ -120,8 +121,8 @@ def test_an_application_goes_on_during_each_fault_of_the_named_node(name, nodes,
         running.heal()
         goes_on()
         popped = set()
-        for fault in FAULTS:
-            getattr(running, fault)(named := running.named_node())
+        for fault, amount in FAULTS.items():
+            getattr(running, fault)(named := running.named_node(), *amount)
             last_done = max(noted("done"), default=0)
             popped.update(range(last_done - library.pops, last_done + PREFETCHED + 1))
             print(f"{name}: ten more {goes_on():.1f} s after the {fault} of {named}")
