@@ -295,6 +295,10 @@ test-console-truth: setup
 	TRUTH_SEEDS=$(or $(FOR),1..30) $(PYTEST) --dist load --maxschedchunk 1 -n $(WORKERS) tests/console/test_truth.py
 	$(if $(FOR),,TRUTH_LARGE=1 $(PYTEST) tests/console/test_truth.py -k many_writes)
 
+# The verdict of status and check against gets and puts, beside every pair of faults (or FOR=1..100): ten minutes.
+test-verdict: setup
+	$(BIN)/python -m tests.harness.truth.simulated $(or $(FOR),1..360)
+
 mutants: setup  ## plant bugs, and see that tests notice them
 	$(BIN)/python -m tests.mutants
 

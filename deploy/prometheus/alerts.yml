@@ -70,6 +70,33 @@ groups:
           summary: "A node of {{ $labels.job }} has {{ $value }} members as down"
           runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#nodes-cannot-reach-each-other"
 
+      - alert: KvnodeLinkDead
+        expr: kvnode_link_dead == 1
+        for: 30s
+        labels:
+          severity: warning
+        annotations:
+          summary: "No message of {{ $labels.peer }} gets to {{ $labels.instance }}"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#nodes-cannot-reach-each-other"
+
+      - alert: KvnodeLinkSlow
+        expr: kvnode_link_delay_seconds >= 0.5
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Messages of {{ $labels.peer }} take {{ $value | humanizeDuration }} to {{ $labels.instance }}"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-link-is-slow-or-loses-packets"
+
+      - alert: KvnodeLinkLossy
+        expr: avg_over_time(kvnode_link_loss_ratio[2m]) > 0.1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the messages of {{ $labels.peer }} to {{ $labels.instance }} are lost"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-link-is-slow-or-loses-packets"
+
       - alert: KvnodeNotReady
         expr: kvnode_ready == 0
         for: 15m
@@ -108,6 +135,15 @@ groups:
           severity: warning
         annotations:
           summary: "p99 of commits at {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-disk-is-slow"
+
+      - alert: KvnodeDiskHangs
+        expr: kvnode_commit_wait_seconds >= 2
+        for: 30s
+        labels:
+          severity: warning
+        annotations:
+          summary: "A commit has waited {{ $value | humanizeDuration }} for the disk of {{ $labels.instance }}"
           runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-disk-is-slow"
 
       - alert: KvnodeDiskFilling

@@ -503,7 +503,7 @@ CHANGING = frozenset(
     (
         "act", "cancel", "clear", "commit", "delete", "deliver", "drop", "heal", "heal_all", "merge",
         "new", "order", "put", "repair", "stage", "throttle", "traffic", "edit", "expire",
-        "rename", "undo", "fault", "write", "read", "resize",
+        "rename", "undo", "fault", "write", "read", "resize", "cut_link",
     )
 )  # fmt: skip
 """The actions that change the cluster. A read-only console has no keys for them."""

@@ -3,17 +3,18 @@
 Promises: every figure follows from the ring, from who is up, and from the faults. Never: guesses
 what is slow. Whatever may take longer than a request counts as lost.
 
-A partition has a quorum while some node that is up can talk, in both directions, to a majority of
-its owners.
+A partition has a quorum while one of its owners can talk, in both directions, to a majority of them.
+Nodes that hear of each other through a third one are on one side.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
-from kvctl.facts.quorums import Quorums, grouped, quorums_among
+from kvctl.facts.health import set_bits
+from kvctl.facts.quorums import Obstacles, Quorums, grouped, quorums_among
 from kvctl.output import Object
 from kvnode.protocol.faultkinds import FAULT_KINDS, QuorumLoss
 from kvnode.protocol.faults import Fault
@@ -110,9 +111,20 @@ def reach(
         for j in working:
             if i != j and not any(_separates(fault, names[i], names[j]) for fault in cuts):
                 masks[i] |= 1 << j
-    able = {i: masks[i] for i in working if names[i] not in unfit}
+    able = {i: _side_of(i, masks) for i in working if names[i] not in unfit}
     weak = sum(1 << i for i, name in enumerate(names) if name in unsure)
-    return quorums_among(ring, grouped(able, unsure=weak))
+    obstacles = Obstacles({i: ~mask for i, mask in masks.items()})
+    return quorums_among(ring, grouped(able, unsure=weak), obstacles)
+
+
+def _side_of(node: int, masks: Mapping[int, int]) -> int:
+    """The nodes that this one reaches, directly or through others."""
+    side, visited = masks[node], 1 << node
+    while unvisited := side & ~visited:
+        visited = side
+        for other in set_bits(unvisited):
+            side |= masks[other]
+    return side
 
 
 def _costing(faults: Iterable[Fault], loses: QuorumLoss) -> list[Fault]:

@@ -91,5 +91,5 @@ def resize_of(cluster: ClusterReport, kind: ChangeKind, nodes: Sequence[Member])
         return Resize(kind, tuple(nodes), plan, cost(plan, cluster))
     # The nodes that will join do not run yet. That is worth no warning, and costs no quorum.
     costs, after = cost(replace(plan, changes=()), cluster), settled(plan.ring)
-    quorums = quorums_if_up(after, set(range(len(after.members))))
+    quorums = quorums_if_up(after, set(range(len(after.members))), costs.quorums_before.sickness)
     return Resize(kind, tuple(nodes), plan, replace(costs, quorums_after=quorums))

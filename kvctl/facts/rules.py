@@ -44,6 +44,7 @@ from kvctl.facts.racks import (
 )
 from kvctl.facts.sentinels import naming_text, sentinels_agree
 from kvctl.facts.shape import replicas, settled, shares, waiting_for_space
+from kvctl.facts.sickness import described, sickness_of
 from kvctl.facts.thresholds import (
     RAISE_LIMIT,
     REPAIR_FAIL_MS,
@@ -86,6 +87,7 @@ HELP = {
     "coverage": "kvctl node ls",
     "r and w available": "kvctl ring owners",
     "writable": "kvctl node ls",
+    "commits": "kvctl diagnose",
     "hints": "kvctl hints ls",
     "clock skew": "set the clocks of the machines",
     "repair age": "kvctl repair status",
@@ -149,6 +151,7 @@ def findings(
         _coverage,
         _quorum,
         _writable,
+        _commits,
         _hints,
         _clocks,
         _repair_age,
@@ -173,7 +176,7 @@ def findings(
         if not local:
             advice = (
                 "kvctl node ls --matrix"
-                if finding.rule == "network" and advice
+                if finding.rule == "network" and advice == HELP["network"]
                 else elsewhere(advice)
             )
         advised.append(msgspec.structs.replace(finding, next=advice))
@@ -236,9 +239,15 @@ def _members(cluster: ClusterReport, ended: Mapping[str, str]) -> Finding:
 def _network(cluster: ClusterReport) -> Finding:
     """Whether the nodes that answer also reach each other."""
     quorums = of_cluster(cluster)
+    links = described(quorums.sickness.link_groups)
     if quorums.split:
-        sides = "; ".join(quorums.side_texts)
-        return Finding("network", WARN, f"the network is split: {sides}; {quorums.puts_text}")
+        one_way = [group.detail for group in quorums.cut.link_groups if group.direction != "of"]
+        parts = *quorums.side_texts, quorums.puts_text, *one_way, *links
+        return Finding("network", WARN, f"the network is split: {'; '.join(parts)}")
+    if links:
+        node = show(quorums.sickness.link_groups[0].node)
+        advice = f"look at the firewall, routes and link of {node}"
+        return Finding("network", WARN, "; ".join(links), advice)
     if quorums.mixed:
         return Finding("network", OK, "not checked while members speak different protocols")
     return Finding("network", OK, "all nodes that answer reach each other")
@@ -328,9 +337,14 @@ def _quorum(cluster: ClusterReport) -> Finding:
         text = f"{quorums.lost} of {q} partitions have no quorum of their owners on any side"
         away = silent(cluster)
         text += "".join(f"; {node} {why}" for node, why in unsure_of(cluster).items())
+        if quorums.sickness:
+            culprits = (culprit.headline for culprit in quorums.sickness.culprits)
+            text = "; ".join((text, *culprits, quorums.still_works, *quorums.doubts))
         return Finding(
             rule, FAIL, f"{text}; {counts}", suggest("kvctl node start {}", away[0]) if away else ""
         )
+    if quorums.doubts:
+        return Finding(rule, WARN, "; ".join((*quorums.doubts, counts)), "kvctl status")
     where = ", on one side or the other" if quorums.split else ""
     what = "read" if any(r.disk_full for r in reports_of(cluster)) else "read and written"
     return Finding(rule, OK, f"all {q} partitions can be {what}{where}; {counts}")
@@ -345,6 +359,14 @@ def _writable(cluster: ClusterReport) -> Finding:
         )
     text = natural_list((f"{r.id}: {r.problem or 'takes no writes'}" for r in stuck), "; ")
     return Finding("writable", WARN, text, suggest("kvctl node logs {}", stuck[0].id))
+
+
+def _commits(cluster: ClusterReport) -> Finding:
+    """Disks that keep writes waiting. `_quorum` says what that costs."""
+    if disks := sickness_of(cluster.reports).disks:
+        advice = f"look at the disk of {show(disks[0].node)}, for example with iostat -x"
+        return Finding("commits", WARN, "; ".join(described(disks)), advice)
+    return Finding("commits", OK, f"no write waits for a disk{_on_answering(cluster)}")
 
 
 def _hints(cluster: ClusterReport) -> Finding:

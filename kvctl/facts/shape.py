@@ -32,6 +32,7 @@ from kvctl.facts.racks import (
     staying,
 )
 from kvctl.facts.replicasets import ReplicaSets, replica_sets
+from kvctl.facts.sickness import sickness_of
 from kvctl.output import show, suggest
 from kvnode.protocol.legacy.moves import lacks_room
 from kvnode.protocol.orders import MOVES_THROTTLE
@@ -162,7 +163,7 @@ def cost(plan: Plan, cluster: ClusterReport) -> Cost:
         before=replicas(cluster.ring),
         after=stays,
         quorums_before=of_cluster(cluster),
-        quorums_after=quorums_if_up(after, _up_then(after, cluster)),
+        quorums_after=quorums_if_up(after, _up_then(after, cluster), sickness_of(cluster.reports)),
         warnings=(
             *plan.warnings,
             *space_problems(plan, cluster),

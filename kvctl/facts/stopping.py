@@ -1,16 +1,20 @@
 """Whether nodes can be stopped now: the rule of `kvctl node can-stop`. Pure.
 
 Promises: yes means that each of their partitions keeps a majority of owners that serve every mode, and
-that the other nodes use. A moving partition keeps one among its old and among its next owners.
-Never: counts a node that has just started before the others have taken it back.
+that the other nodes use, with sound disks and links. A moving partition keeps one among its old
+and among its next owners.
+Never: counts a node that has just started before the others have taken it back, or keeps a node
+from being restarted whose disk hangs, or whose links are all dead.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Sequence
 
 from kvctl.facts.damage import damage_text
 from kvctl.facts.health import DOWN, UP, reports_of, sights, silent, unsure
+from kvctl.facts.sickness import BadLink, Sickness, sickness_of
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.ring import Ring, majority
@@ -20,22 +24,52 @@ def stop_problem(cluster: ClusterReport, nodes: Sequence[str]) -> str:
     """What a stop of these nodes would cost now, as a sentence. Empty if it costs no quorum."""
     ring, seen = cluster.ring, sights(cluster)
     down = {node for node in silent(cluster) if seen[node].state == DOWN}
-    stopping = set(nodes) - down
+    sickness = sickness_of(cluster.reports)
+    stopping = set(nodes) - down - _in_no_quorum(cluster, sickness)
     staying = [report for report in reports_of(cluster) if report.id not in nodes]
     excluded = {str(node): "does not answer" for node in silent(cluster)}
     excluded |= {report.id: why for report in staying if (why := _not_counted(report, staying))}
+    excluded |= {
+        disk.node: f"waits for its disk ({disk.detail})"
+        for disk in sickness.disks
+        if disk.node not in nodes
+    }
     lost, blamed = set(), set()
+    needed_links: set[BadLink] = set()
     for partition, owners in _owner_sets(ring):
-        if owners & stopping and len(owners - stopping - excluded.keys()) < majority(len(owners)):
+        left = owners - set(nodes) - excluded.keys()
+        links = [link for link in sickness.links if left.issuperset(link.ends)]
+        if owners & stopping and _most_reached(left, links) < majority(len(owners)):
             lost.add(partition)
             blamed |= (owners - stopping) & excluded.keys()
+            needed_links.update(links)
     if not lost:
         return ""
-    reasons = "; ".join(f"{node} {excluded[node]}" for node in sorted(blamed))
+    bad = Sickness(tuple(link for link in sickness.links if link in needed_links))
+    reasons = "; ".join(
+        [
+            *(f"{node} {excluded[node]}" for node in sorted(blamed)),
+            *(group.headline for group in bad.link_groups),
+        ]
+    )
     return (
         f"without {' and '.join(nodes)}, {len(lost)} of {ring.q} partitions would have no quorum: "
         f"{reasons or 'they have too few other owners'}"
     )
+
+
+def _most_reached(owners: Collection[str], links: Sequence[BadLink]) -> int:
+    """How many of these owners the best placed one reaches without these links, itself included."""
+    return max((len(owners) - sum(o in link.ends for link in links) for o in owners), default=0)
+
+
+def _in_no_quorum(cluster: ClusterReport, sickness: Sickness) -> set[str]:
+    """The nodes whose disk hangs, and those that reach no other node and are no majority alone."""
+    cut = Counter(end for link in sickness.links if not link.is_usable for end in link.ends)
+    others = len(reports_of(cluster)) - 1
+    ring = cluster.ring
+    sole_owners = {ring.members[owners[0]].id for owners in ring.owners if len(owners) == 1}
+    return sickness.hanging | {node for node in cut if cut[node] == others} - sole_owners
 
 
 def without_majority(ring: Ring, reports: Sequence[NodeReport]) -> int:

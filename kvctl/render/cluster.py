@@ -29,6 +29,7 @@ from kvctl.facts.racks import actual_ring, rack_losses, racks_json, racks_text
 from kvctl.facts.rules import FAIL, OK, WARN, Finding, verdict, worst_first
 from kvctl.facts.sentinels import naming_text
 from kvctl.facts.shape import known, progress, progress_text
+from kvctl.facts.sickness import described
 from kvctl.facts.tombstones import tombstones_text
 from kvctl.local.faultlog import Fault
 from kvctl.output import Object, Table, View, show, suggest, tally, utc
@@ -92,6 +93,7 @@ def status_view(
     }
     orders = standing_orders(cluster)
     data["orders"] = [order.json() for order in orders]
+    data["sickness"] = quorums.sickness_json()
     versions = {report.version for report in reports_of(cluster)}
     table = Table(
         columns=STATUS_COLUMNS,
@@ -127,15 +129,14 @@ def _head(cluster: ClusterReport, quorums: Quorums, up: int, versions: set[str])
     agreed = "agreed" if epoch_agreed(cluster) else "NOT AGREED"
     version = f"  version {show(min(versions))}" if len(versions) == 1 else ""
     groups = "  in groups" if ring.keeps_groups else ""
+    lost = quorums.still_works if quorums.sickness else "too few owners answer"
     return (
         f"Cluster {show(ring.cluster)}  {up} of {len(ring.members)} nodes up  epoch {ring.epoch} "
         f"{agreed}  n={ring.n}{groups}{version}",
         f"Quorums of {ring.q} partitions: {quorums.counts}",
         *(f"Racks: {text}" for text in [racks_text(rack_losses(actual_ring(cluster)))] if text),
-        *(
-            ["  lost: too few owners answer; the data is kept. next: kvctl check"]
-            * bool(quorums.lost)
-        ),
+        *([f"  lost: {lost}; the data is kept. next: kvctl check"] * bool(quorums.lost)),
+        *(f"  {text}" for text in (*quorums.doubts, *described(quorums.sickness.culprits))),
         *(
             f"  {show(node)} {why}: it does not count for quorums"
             for node, why in unsure_of(cluster).items()

@@ -269,7 +269,7 @@ _ROWS = (
         result="{0} is cut off from {1}; {heal} heals",
         examples=("n1,n2 n3,n4,n5 --for 20s", "n1 n2 --one-way"),
         cost=QuorumCost(QuorumLoss.LINK),
-        explains=(("network partition", ""),),
+        explains=(("network partition", ""), ("bad link", "dead")),
     ),
     FaultKind(
         name=DELAY,
@@ -297,7 +297,7 @@ _ROWS = (
         question="Drop {1} of the messages that {0} sends.",
         examples=("n3 30%", "'n1>n2' 0.5 --for 10s"),
         cost=_EVERY_MESSAGE,
-        explains=(("bad link", "loss"),),
+        explains=(("bad link", "loss"), ("bad link", "dead")),
     ),
     FaultKind(
         name=DUPLICATE,
@@ -327,7 +327,7 @@ _ROWS = (
         question="Damage {1} of the messages that {0} sends.",
         examples=("n3 1%", "'n1>n2' 1%"),
         cost=_EVERY_MESSAGE,
-        explains=(("bad link", "loss"),),
+        explains=(("bad link", "loss"), ("bad link", "dead")),
     ),
     FaultKind(
         name=SLOW_DISK,

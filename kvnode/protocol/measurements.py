@@ -233,6 +233,8 @@ class NodeSample(Struct, frozen=True, array_like=True, kw_only=True):
     """Of its ring at the end; 0 if it was no member."""
     version: str = "0.5.0"
     """The release that took the sample. Only that one does not say so."""
+    unheard_peers: dict[str, int] = {}
+    """For about how many milliseconds each member was up, and none of its own messages got here."""
 
     @property
     def seconds(self) -> float:

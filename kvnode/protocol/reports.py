@@ -43,6 +43,8 @@ class LinkView(Struct, frozen=True, array_like=True, gc=False):
     """How many of the peer's last heartbeats were lost on their way to this node."""
     sick: bool
     """Whether the peer is asked last, for its link or for its disk."""
+    disk_ms: int = 0
+    """How long the peer's commits wait, by its newest heartbeat."""
 
 
 class PeerView(Struct, frozen=True, array_like=True, gc=False):

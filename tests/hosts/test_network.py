@@ -58,6 +58,27 @@ def test_a_node_serves_within_three_seconds_after_a_long_cut(site: Site, directi
     site.judge()
 
 
+@pytest.mark.parametrize("both_ways", [True, False])
+def test_check_names_a_link_that_a_firewall_cuts(site: Site, both_ways: bool) -> None:
+    """Without load. TCP needs both directions, so a rule on one host kills the whole link."""
+    first, second, _ = site.add_hosts(3)
+    site.found(3)
+    second.drop_from(first)
+    if both_ways:
+        first.drop_from(second)
+    text = "the link between n1 and n2 is dead"
+    assert eventually(lambda: text in site.findings().get("network", ""), WITHIN_S), site.findings()
+    status = site.kvctl("status")
+    assert len(status["sides"]) == 1
+    assert status["quorums"]["one_failure_away"] == status["q"]
+    refused = site.op.run("kvctl", "node", "can-stop", "n3")
+    assert refused.returncode == 8, refused.stdout
+    assert site.kvctl("node can-stop n1")["can_stop"]
+    first.heal()
+    second.heal()
+    site.wait_healthy()
+
+
 def test_the_cluster_serves_within_three_seconds_after_a_cut_of_any_length(site: Site) -> None:
     """No node reaches another. The lengths lie just after TCP's attempts to send again."""
     hosts = site.add_hosts(3)

@@ -17,6 +17,10 @@ from kvnode.protocol.reports import NodeReport
 GAP_MS_MAX = 10_000
 PERCENTS = (50, 99, 99.9)
 ERRORS = ("failed_", "refused_")
+UNSERVED = [
+    prefix + error for prefix in ERRORS for error in ("unavailable", "indeterminate", "overloaded")
+]
+"""The counters of the errors that are no answer, as a conflict is."""
 
 
 class LastReport(Struct, frozen=True):
@@ -33,6 +37,7 @@ class Rates(Struct, frozen=True, gc=False):
     gets_s: float | None = None
     puts_s: float | None = None
     errors_s: float | None = None
+    unserved_s: float | None = None
     repaired_s: float | None = None
     took: tuple[int, ...] = ()
     """A histogram of the latencies between the two reports, in the buckets of `Histogram.coarse`.
@@ -61,6 +66,7 @@ def rates_of(before: LastReport | None, now: NodeReport, at_ms: int) -> Rates:
         gets_s=counted("gets"),
         puts_s=counted("puts"),
         errors_s=wrong,
+        unserved_s=sum(map(counted, UNSERVED)),
         repaired_s=mended,
         took=took,
     )

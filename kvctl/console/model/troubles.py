@@ -27,7 +27,7 @@ from kvctl.facts.roots import DIFFERING, EQUAL
 from kvctl.facts.rules import FAIL, OK, Finding, findings
 from kvctl.output import natural_key
 from kvctl.render.faults import Listed
-from kvnode.protocol.faultkinds import PARTITION
+from kvnode.protocol.faultkinds import LINKS, PARTITION, SLOW_DISK
 from kvnode.protocol.orders import LIMITS
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.ring import Ring
@@ -36,6 +36,7 @@ CRITICAL, DEGRADED, NOTE = "CRITICAL", "DEGRADED", "NOTE"
 LEVELS = (CRITICAL, DEGRADED, NOTE)
 HINT_OWNERS_MAX = 2
 """How many owners have a line of their own for the hints that wait for them."""
+ANY_MAY_FAIL = "any one node may fail"
 STATE_WORDS = {DOWN: "down", SUSPECT: "suspected"}
 WORDING = {
     "ring agreed": ("the ring is changing", "when all nodes agree on it"),
@@ -44,6 +45,7 @@ WORDING = {
     "copies": ("copies are missing", "when you add nodes"),
     "r and w available": ("partitions have no quorum", "when enough owners are back"),
     "writable": ("nodes accept no writes", "when the cause is gone"),
+    "commits": ("a disk is slow", "when the disk answers"),
     "clock skew": ("the clocks differ", "when you set the clocks"),
     "repair age": ("repair is paused or overdue", "when repair has run"),
     "needs repair": ("replicas differ", "with the next repair"),
@@ -94,6 +96,8 @@ class Availability(Struct, frozen=True):
     level: str
     """Empty when all is well."""
     text: str
+    success_share: float | None = None
+    """The share of requests that succeed. None without traffic."""
 
 
 # ---- availability ------------------------------------------------------------------------------
@@ -105,21 +109,35 @@ def availability_of(view: ClusterView) -> Availability:
         return Availability("LOOKING", NOTE, "waiting for the first answer")
     if view.problem or view.ring is None:
         return Availability("CANNOT SEE", CRITICAL, view.problem or "no node has reported a ring")
-    quorums, q = view.quorums, view.ring.q
-    short = q - quorums.served
-    if short == 0:
-        return _split(quorums, q) if len(quorums.sides) > 1 else _read_write(quorums, view.ring)
+    return replace(_by_quorums(view.quorums, view.ring), success_share=view.success_share)
+
+
+def _by_quorums(quorums: Quorums, ring: Ring) -> Availability:
+    if quorums.lost:
+        return _without_quorum(quorums, ring.q)
+    if len(quorums.sides) > 1:
+        return _split(quorums, ring.q)
+    if quorums.doubts and quorums.writable:
+        return Availability("UNRELIABLE", DEGRADED, "; ".join(quorums.doubts))
+    return _read_write(quorums, ring)
+
+
+def _without_quorum(quorums: Quorums, q: int) -> Availability:
     puts = "puts in mode eventual are accepted" if quorums.writable else "nothing can be written"
-    if quorums.served == 0:
-        return Availability("NO QUORUM", CRITICAL, f"no partition has a quorum; {puts}")
-    return Availability("PARTIAL", CRITICAL, f"{short} of {q} partitions have no quorum; {puts}")
+    rest = "; ".join((quorums.still_works, *quorums.doubts)) if quorums.sickness else puts
+    if quorums.served:
+        lost = f"{quorums.lost} of {q} partitions have no quorum"
+        return Availability("PARTIAL", CRITICAL, f"{lost}; {rest}")
+    word = "WRITES FAIL" if len(quorums.readable) == q else "NO QUORUM"
+    return Availability(word, CRITICAL, f"no partition has a quorum; {rest}")
 
 
 def _split(quorums: Quorums, q: int) -> Availability:
     first, *others = quorums.sides
     served = [side_text(first.nodes, first.served, q)]
     served += [f"{node_list(side.nodes)} can serve {side.served}" for side in others]
-    return Availability("SPLIT", DEGRADED, f"{', '.join(served)}; {quorums.puts_text}")
+    text = "; ".join((", ".join(served), quorums.puts_text, *quorums.doubts))
+    return Availability("SPLIT", DEGRADED, text)
 
 
 def _read_write(quorums: Quorums, ring: Ring) -> Availability:
@@ -130,7 +148,7 @@ def _read_write(quorums: Quorums, ring: Ring) -> Availability:
         text = f"all {ring.q} partitions can be read; too few disks have room for new data"
         return Availability("READ-ONLY", CRITICAL, text)
     away = quorums.one_failure_away
-    outlook = f"{away} are one failure away from losing that" if away else "any one node may fail"
+    outlook = f"{away} are one failure away from losing that" if away else ANY_MAY_FAIL
     text = f"all {ring.q} partitions can be read and written; {outlook}"
     return Availability("READ-WRITE", "" if complete else NOTE, text)
 
@@ -171,6 +189,13 @@ def _rows_of(finding: Finding, view: ClusterView, now_ms: int) -> list[Trouble]:
         rows += _members(view, now_ms)
     elif finding.rule == "network":
         rows += _sides(view, now_ms)
+        rows += _links(view, now_ms)
+    elif finding.rule == "commits":
+        rows += _disks(view, now_ms)
+    elif finding.rule == "r and w available" and finding.state != FAIL:
+        what, heals = "requests may fail", "when links and disks are sound"
+    elif finding.rule == "r and w available" and view.quorums.sickness:
+        heals = "when enough owners work"
     elif finding.rule == "hints":
         rows += _hints(view)
     elif finding.rule == "needs repair" and (first := next(known(_current_reports(view)), None)):
@@ -289,13 +314,15 @@ def _sides(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
     sides = view.quorums.sides
     if len(sides) < 2:
         return
-    why = "no message gets from one side to the other"
+    one_way = [group.detail for group in view.quorums.cut.link_groups if group.direction != "of"]
+    why = "; ".join(one_way) or "no message gets from one side to the other"
     heals = "when the nodes reach each other"
     command: tuple[str, ...] = ()
     cuts = [fault for fault in view.faults if fault.kind == PARTITION]
     if cuts:
         last = max(cuts, key=lambda fault: fault.expires or 0)
-        why = f"fault {', '.join(fault.id for fault in cuts)}: {fault_name(PARTITION)}"
+        injected = f"fault {', '.join(fault.id for fault in cuts)}: {fault_name(PARTITION)}"
+        why = "; ".join((*one_way, injected))
         heals = end_text(last, now_ms)
         command = ("fault", "heal", cuts[0].id if len(cuts) == 1 else "--all")
     yield Trouble(
@@ -306,6 +333,42 @@ def _sides(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
         heals=heals,
         command=command,
     )
+
+
+def _links(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
+    """Each bad link, or the node that several share."""
+    for group in view.quorums.sickness.link_groups:
+        ends = {end for link in group.links for end in link.ends}
+        faults = [f for f in view.faults if f.kind in LINKS and ends.intersection(f.nodes)]
+        row = Trouble(
+            key=f"links {group.kind} {group.node} {group.peers[0]}",
+            level=DEGRADED,
+            what=group.headline,
+            why=group.detail,
+            heals="when the network is mended",
+        )
+        yield _ended_by(row, faults, now_ms)
+
+
+def _disks(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
+    for disk in view.quorums.sickness.disks:
+        faults = [f for f in view.faults if f.kind == SLOW_DISK and disk.node in f.nodes]
+        row = Trouble(
+            key=f"disk {disk.node}",
+            level=DEGRADED,
+            what=disk.headline,
+            why=disk.detail,
+            heals="when the disk answers",
+        )
+        yield _ended_by(row, faults, now_ms)
+
+
+def _ended_by(trouble: Trouble, faults: list[Listed], now_ms: int) -> Trouble:
+    """A measured trouble with the end of the injected fault that explains it, if there is just one."""
+    if len(faults) != 1:
+        return trouble
+    (fault,) = faults
+    return replace(trouble, heals=end_text(fault, now_ms), command=("fault", "heal", fault.id))
 
 
 def _current_reports(view: ClusterView) -> list[NodeReport]:
@@ -377,7 +440,7 @@ def _faults(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
         value = f" {fault.value}" if fault.value else ""
         yield Trouble(
             key=f"fault {fault.id}",
-            level=DEGRADED if fault.kind == PARTITION else NOTE,
+            level=DEGRADED if fault.kind == PARTITION and not view.quorums.sickness else NOTE,
             what=f"{fault_name(fault.kind)} {fault.target}{value}",
             why=f"fault {fault.id} is {fault.state}",
             heals=end_text(fault, now_ms),

@@ -26,6 +26,7 @@ from kvctl.facts.health import DOWN, UP, Held, held, sights
 from kvctl.facts.quorums import Quorums, quorums_of
 from kvctl.facts.roots import DIFFERING, EQUAL, SINGLE, UNKNOWN
 from kvctl.facts.shape import settled
+from kvctl.facts.sickness import Sickness
 from kvctl.output import natural_key, show
 from kvctl.render.faults import Listed, of_nodes
 from kvctl.render.merkle import keys_covered
@@ -47,6 +48,8 @@ STATES = frozenset((EQUAL, DIFFERING, UNKNOWN, SINGLE))
 SILENT = "silent"
 SINCE_MS_MAX = 3_600_000
 """A fault that claims an older start, or one in the future, starts when it was first seen."""
+SUCCESS_MS, SUCCESS_REQUESTS_MIN = 5_000, 10
+"""Timeouts come in bursts, so the share of successes covers more than two deadlines."""
 RETURN_MS = 3_000
 """For so long after its start, a node that others still call down is no side of a split."""
 
@@ -81,6 +84,8 @@ class Point(Struct, frozen=True, gc=False):
     exchanges_left: int | None = None
     repaired: int = 0
     """Keys that exchanges have repaired since the point before."""
+    unserved_s: float | None = None
+    """The errors for which the cluster is to blame, timeouts included."""
 
 
 class NodeRow(Struct, frozen=True):
@@ -113,6 +118,8 @@ class NodeRow(Struct, frozen=True):
     """How much of a core its process used since the last sample. None for another machine."""
     side: int | None = None
     """The number of its side while the network is split."""
+    sickness: str = ""
+    """What is wrong with its disk, or with several of its links."""
 
     @property
     def current(self) -> NodeReport | None:
@@ -124,7 +131,7 @@ class NodeRow(Struct, frozen=True):
         """Whether something is wrong with the node."""
         report = self.current
         well = report is not None and report.writable and not report.recovering
-        return self.state != UP or not well or bool(self.faults)
+        return self.state != UP or not well or bool(self.faults or self.sickness)
 
     @property
     def shown_state(self) -> str:
@@ -224,6 +231,14 @@ class ClusterView(Struct, frozen=True, kw_only=True):
         """The newest figures."""
         return self.points[-1] if self.points else Point(0)
 
+    @property
+    def success_share(self) -> float | None:
+        """The share of the last seconds' requests that succeeded. None without traffic."""
+        recent = [p for p in self.points[-10:] if self.at_ms - p.at_ms < SUCCESS_MS]
+        served = sum(point.ops_s or 0 for point in recent)
+        requests = served + sum(point.unserved_s or 0 for point in recent)
+        return served / requests if requests >= SUCCESS_REQUESTS_MIN else None
+
 
 def node_list(nodes: Iterable[str], separator: str = ",") -> str:
     """Names of nodes for people, with n2 before n10."""
@@ -263,6 +278,7 @@ def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView
         if r is not None
     }
     rows = _with_sides(_rows(ring, sample, kept, hints, faults, rates), quorums)
+    rows = _with_sickness(rows, quorums.sickness)
     rows = _with_cpu(rows, view.sample, sample)
     point = _point(sample, ring, quorums, hints, rows, rates)
     earlier = {node: last.report for node, last in view.last_reports.items()}
@@ -404,6 +420,7 @@ def _blind(
             process=processes.get(row.id),
             phi=None,
             side=None,
+            sickness="",
             cpu=None,
             faults=tuple(f for f in sample.faults if row.id in f.nodes),
         )
@@ -477,6 +494,12 @@ def _with_sides(rows: tuple[NodeRow, ...], quorums: Quorums) -> tuple[NodeRow, .
         return rows
     sides = {node: number for number, side in enumerate(quorums.sides, 1) for node in side.nodes}
     return tuple(msgspec.structs.replace(row, side=sides.get(row.id)) for row in rows)
+
+
+def _with_sickness(rows: tuple[NodeRow, ...], sickness: Sickness) -> tuple[NodeRow, ...]:
+    if not sickness:
+        return rows
+    return tuple(msgspec.structs.replace(row, sickness=sickness.of_node(row.id)) for row in rows)
 
 
 def _with_cpu(rows: tuple[NodeRow, ...], last: Sample, now: Sample) -> tuple[NodeRow, ...]:
@@ -575,4 +598,5 @@ def _point(
         hints_for=tuple(waiting.items()),
         nodes=tuple(row.point for row in rows),
         exchanges_left=exchanges_left(sample.reports),
+        unserved_s=total(r.unserved_s for r in all_rates),
     )

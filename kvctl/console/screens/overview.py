@@ -19,6 +19,7 @@ from textual.widget import Widget
 from kvctl.console.actions import Action
 from kvctl.console.keymap import COMPARE, FAULT_KEYS, MARK_KEYS, Key, bindings
 from kvctl.console.model.troubles import (
+    ANY_MAY_FAIL,
     CRITICAL,
     DEGRADED,
     NOTE,
@@ -74,6 +75,7 @@ TROUBLE_FIELDS = TableFields[Trouble](
 LEVEL_TONES = {CRITICAL: "bad", DEGRADED: "warn"}
 RESIZE_STEPS = (1, -1, 2, -2)
 """The changes of the number of members that the key offers, in this order."""
+CUT_FOR, LINKS_OFFERED = "5m", 6
 PANEL_SCREENS = {"handoff": "hints", "merkle": "repair"}
 """The screen that a double click on a panel opens."""
 KEYS = (
@@ -91,6 +93,14 @@ KEYS = (
         action="earlier",
         label="Incidents",
         about="list the incidents that have ended, or fold them into one line",
+    ),
+    Key(
+        id="cut_link",
+        keys="C",
+        action="cut_link",
+        label="Cut link",
+        about="cut the link between the marked node and one that you choose, for 5 minutes",
+        show=True,
     ),
     Key(
         id="resize",
@@ -233,6 +243,22 @@ class Overview(Page):
         sizes = [now + step for step in RESIZE_STEPS if step > 0 or now + step >= ring.n]
         choices = {f"{size} nodes": Action(("cluster", "resize", str(size))) for size in sizes}
         self.board.act(next(iter(choices.values())), choices=choices)
+
+    def action_cut_link(self) -> None:
+        """Offer the links of the marked node, beginning with that to the next node."""
+        node = self.marked_node
+        names = [row.id for row in self.board.view.sorted_rows if row.fresh or row.id == node]
+        at = names.index(node) if node in names else 0
+        choices = {
+            f"{show(node)} ↔ {show(peer)}": Action(
+                ("fault", "partition", node, peer, "--for", CUT_FOR)
+            )
+            for peer in (names[at + 1 :] + names[:at])[:LINKS_OFFERED]
+        }
+        if node and choices:
+            self.board.act(next(iter(choices.values())), choices=choices)
+        else:
+            self.board.say("there is no link to cut", "warn")
 
     def action_mark(self, by: int) -> None:
         """Mark the next node that is not down, or the previous one, whichever panel has the focus.
@@ -390,10 +416,19 @@ class Overview(Page):
 
 
 def answer_lines(availability: Availability, width: int) -> list[Line]:
-    """Return the word, followed by its explanation on as many lines as needed."""
+    """Return the word, the share of requests that succeed, and the explanation on as many lines as needed."""
     head = f" {availability.word}  "
-    parts = wrap(availability.text, max(10, width - len(head) - 1)) or [""]
-    first: Line = ((head, TONES[availability.level]), parts[0])
+    text, share, cells = availability.text, availability.success_share, []
+    if share is not None:
+        percent = int(100 * share)
+        success = f"traffic {percent}% ok  "
+        cells.append((success, "good" if percent == 100 else "bad"))
+        if len(head + success + text) >= width:  # else a healthy cluster would need a second line
+            text = text.removesuffix(f"; {ANY_MAY_FAIL}")
+    indent = " " * sum(len(cell) for cell, _ in cells)
+    room = max(10 + len(indent), width - len(head) - 1)
+    parts = wrap(text, room, initial_indent=indent) or [""]
+    first: Line = ((head, TONES[availability.level]), *cells, parts[0].lstrip())
     return [first, *((" " * len(head), part) for part in parts[1:])]
 
 

@@ -9,6 +9,7 @@ cells.py      the colour and the letter of a node, and a quorum in words
 ringscene.py  what the drawn ring shows: its nodes, the way of a key, the moves
 ringpicture.py  that scene as a circle, on a `canvas.py` of half-blocks and braille
 bands.py      circular bands, and which partition an arc shows
+ringlinks.py  the bad links in it
 change.py     the ring before and after a change of members
 exchanges.py  the bar of the repair, and one exchange with its caption
 healing.py    the panels of hints and of Merkle repair

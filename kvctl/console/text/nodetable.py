@@ -58,7 +58,8 @@ def state_cell(row: NodeRow) -> Cell:
     if row.current is None and state == "up":
         return ("?N", "warn")
     member = row.current.member if row.current is not None else "normal"
-    return ((state[0] + member[:1]).upper(), STATE_TONES.get(state, "bad"))
+    tone = "warn" if row.sickness else STATE_TONES.get(state, "bad")
+    return ((state[0] + member[:1]).upper(), tone)
 
 
 def _faults(node: ListedNode) -> str:
@@ -109,6 +110,7 @@ NodeField = TableField[ListedNode]
 STATE = NodeField("ST", lambda n: state_cell(n.row), order=lambda n: n.row.state)
 NAME = NodeField("NODE", lambda n: n.name, order=lambda n: n.row.id, most=20)
 SIDE = NodeField("SIDE", lambda n: n.row.side, toned(str, "bright"), right=True, rare=True)
+SICK = NodeField("SICK", lambda n: n.row.sickness or None, toned(str, "warn"), rare=True)
 OPS = NodeField("OPS/S", lambda n: n.row.point.ops_s, rate, right=True, rank=1)
 P99 = NodeField("P99", lambda n: n.row.point.p99_ms, took, right=True)
 HINTS = NodeField(
@@ -124,10 +126,11 @@ KEYS = NodeField("KEYS", lambda n: n.report and n.report.keys, count, right=True
 DATA = NodeField("DATA", lambda n: n.report and n.report.value_bytes, size, right=True, rank=4)
 FAULT = NodeField("FAULT", _faults, _note, flex=True, rank=1)
 NAMED = NodeField("NAMED", _named_by, toned(str, "bright"), right=True, rare=True)
-BRIEF = TableFields(STATE, NAME, SIDE, NAMED, OPS, P99, HINTS, SEEN, KEYS, DATA, FAULT)
+BRIEF = TableFields(STATE, NAME, SICK, SIDE, NAMED, OPS, P99, HINTS, SEEN, KEYS, DATA, FAULT)
 FULL = TableFields[ListedNode](
     STATE,
     NAME,
+    SICK,
     SIDE,
     NAMED,
     KEYS,

@@ -7,7 +7,7 @@ Never: gives the place of a node a meaning: it owns arcs all around.
 
     outside   the letters of the arcs, the mark of a key, a thin arc for each replica that moves
     band      the arcs; dark where the first owner is out of reach, thick and red without a quorum
-    inside    the nodes, the way of a key, hints on their way
+    inside    the nodes, the way of a key, hints on their way, bad links (`ringlinks.py`)
 
 While the network is split, each side has a ring of its own, as that side sees it. Where there is
 room for one ring only, the nodes stand by sides, and the ring is cut between those.
@@ -24,6 +24,7 @@ from kvctl.console.model.view import node_list
 from kvctl.console.text.bands import band_pixels, fair_sample, marked_arcs
 from kvctl.console.text.canvas import XY, Canvas, between
 from kvctl.console.text.figures import count
+from kvctl.console.text.ringlinks import SICK, caption, draw_links
 from kvctl.console.text.ringscene import FALLBACK, OUT, OWNER, RingScene, Stop
 from kvctl.console.widgets.tones import Line, fit, width_of
 from kvctl.facts.health import UP, reached, set_bits
@@ -106,7 +107,8 @@ def ring_lines(scene: RingScene, style: RingStyle) -> list[Line]:
         _band(canvas, scene, circle, style, _lost(scene, circle, by_side=len(circles) > 1))
         if len(circles) == 1:
             _cuts(canvas, scene, circle)
-        _hints(canvas, scene, circle, style.phase)
+        if not scene.sickness:  # the lines of hints would be taken for bad links
+            _hints(canvas, scene, circle, style.phase)
         if cards:  # first, so that the name of the key can avoid them
             _cards(canvas, scene, circle, way)
         for partition in scene.hot:
@@ -114,6 +116,7 @@ def ring_lines(scene: RingScene, style: RingStyle) -> list[Line]:
             canvas.label(at, f" ▲ p{partition} ", "ground on warn")
         _way(canvas, scene, circle, way, style.width // len(circles), has_cards=cards)
         _badges(canvas, scene, circle, style, notes=None if cards else way)
+        draw_links(canvas, scene.sickness, {node: circle.place_of(node) for node in circle.nodes})
         if (
             not cards
             and len(circles) == 1
@@ -139,7 +142,9 @@ def arcs_of(scene: RingScene, radius: int) -> int:
 
 
 def scale_text(scene: RingScene, style: RingStyle) -> str:
-    """Say what an arc stands for."""
+    """Say what the marks of bad links and disks stand for, or else what an arc does."""
+    if scene.sickness:
+        return caption(scene.sickness, style.width)
     each = scene.ring.q // arcs_of(scene, _circles(scene, style)[0].radius)
     text = f"an arc is {counted(each, 'partition')} of {scene.ring.q}"
     return text if len(text) + 2 <= style.width else f"arc: {counted(each, 'partition')}"
@@ -339,7 +344,10 @@ def _badges(
         name = _short(show(node), max(3, min(NAME_MAX, int(room))))
         if not style.colour and not scene.large:
             name = f"{scene.letter(node)}:{name}" if room > 6 else scene.letter(node)
-        if style.bare and style.colour and room < NAME_ROOM_MIN and not pointer:
+        is_sick = node in circle.reach and bool(scene.sickness.of_node(node))
+        if is_sick:
+            canvas.label(at, f"{pointer}{SICK}{name}", "warn")
+        elif style.bare and style.colour and room < NAME_ROOM_MIN and not pointer:
             is_up = node in circle.reach
             canvas.label(at, "●" if is_up else "×", scene.colour(node) if is_up else tone)
         elif node in circle.reach:
@@ -360,6 +368,9 @@ def _badges(
             kept = scene.rows[node].point.hints
             hints = count(kept) if kept else ""
         hints = "" if scene.view.quorums.split else hints  # they stand below each side
+        hints = "" if scene.sickness.links else hints  # the marks of the links need the room
+        if is_sick and (scene.sickness.links or circle.inner <= NAMES_RADIUS_MIN):
+            state = ""  # the caption has it
         note = roles.get(node) or (state if state != UP else hints)
         if notes is not None and room > 7 and note:
             canvas.label(at, note, "plain" if node in roles else "warn" if state == UP else tone, 1)
@@ -404,6 +415,9 @@ def _card(scene: RingScene, node: str, stop: Stop | None) -> list[list[tuple[str
     name = _short(show(node), max(3, CARD - 4 - len(state)))
     mark = "●" if node in scene.live else "+" if row is None else "×"
     lines = [[(f"{mark} {name} ", scene.colour(node)), (state, tone)]]
+    if state == scene.sickness.of_node(node):
+        name = _short(show(node), CARD - 3)
+        lines = [[(f"{SICK} {name}", scene.colour(node))], [(f"  {state}", tone)]]
     if stop is not None:
         words = stop.phrase("hint")
         lines.append(

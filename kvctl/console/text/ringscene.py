@@ -13,6 +13,7 @@ from typing import NamedTuple
 from kvctl.console.model.view import ClusterView
 from kvctl.console.text import cells
 from kvctl.console.text.figures import count
+from kvctl.console.text.ringlinks import link_legend
 from kvctl.console.widgets.tones import COLOURS, Line, fit, text_of, width_of
 from kvctl.facts.health import DOWN, UP
 from kvctl.facts.shape import transfers
@@ -67,6 +68,7 @@ class RingScene:
         self.hot = {p: share for p, share in (hot or {}).items() if p < ring.q}
         self.view, self.ring, self.key = view, ring, key
         self.partition = partition_of(key, ring.q) if key else partition
+        self.sickness = view.quorums.sickness
         self.staged = plan is not None
         self._next = plan or ring
         self.nodes: list[str] = list(
@@ -98,6 +100,7 @@ class RingScene:
             return sorted(self.nodes, key=natural_key)
         way = [stop.node for stop in self.way(self.live) if stop.role != FALLBACK]
         troubled = [node for node, row in self.rows.items() if row.troubled]
+        troubled += [end for link in self.sickness.links for end in link.ends]
         first = list(dict.fromkeys((self.selected, *way, *troubled)))[:NAMED_MAX]
         return sorted(first, key=natural_key)
 
@@ -122,6 +125,8 @@ class RingScene:
             return STAGED, "accent"
         if row.shown_state != UP:
             return row.shown_state, "bad" if row.state == DOWN else "warn"
+        if row.sickness:
+            return row.sickness, "warn"
         report = row.current
         if report is not None and report.member != "normal":
             return report.member, "accent"
@@ -251,12 +256,14 @@ def legend_lines(scene: RingScene) -> list[Line]:
         )
     if scene.hot:
         marks.append(("▲ ", "warn", "hot: A shows its keys"))
-    reachable = {held.hints.reachable for held in view.hints if held.hints.count}
+    hints = () if scene.sickness else view.hints
+    reachable = {held.hints.reachable for held in hints if held.hints.count}
     marks += [("⠂⠂", "warn", "hints wait for an owner")] * (
         False in reachable and not view.quorums.split and scene.partition is None
     )
     marks += [("●●", "plain", "hints on their way")] * (True in reachable)
-    return [((mark, tone), (f" {words}", "dim")) for mark, tone, words in marks]
+    lines: list[Line] = [((mark, tone), (f" {words}", "dim")) for mark, tone, words in marks]
+    return [*link_legend(scene.sickness), *lines]
 
 
 def share_lines(scene: RingScene, width: int) -> list[Line]:

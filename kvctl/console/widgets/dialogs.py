@@ -59,7 +59,7 @@ CONFIRM_KEYS = (
         id="other_size",
         keys="m",
         action="next_question",
-        label="Other size",
+        label="Other choice",
         about="change between a few keys and many",
         show=True,
     ),

@@ -70,6 +70,7 @@ RULES = (
     HistoryRule("crash", machines.crashes),
     HistoryRule("cpu limit", machines.cpu_limits),
     HistoryRule("stalled process", machines.stalled_processes, ("cpu limit",)),
+    HistoryRule("bad link", members.dead_links),
     HistoryRule("bad link", links.bad_links),
     HistoryRule("network partition", members.partitions, ("bad link",)),
     HistoryRule("member down", members.members_down, ("restart loop",)),

@@ -15,6 +15,7 @@ from kvctl.facts.diagnosis.timeline import SUSTAINED_S, Episode, Hit, Incident, 
 from kvctl.facts.diagnosis.wording import listed
 from kvctl.facts.evidence import Evidence
 from kvctl.facts.health import span
+from kvctl.facts.sickness import DEAD, BadLink, Sickness
 from kvctl.output import show, suggest
 from kvnode.protocol.measurements import CLEAN, FAILED, FIRST, KILLED, NodeSample
 
@@ -48,6 +49,41 @@ def partitions(timeline: Timeline) -> Iterator[Incident]:
             needs_symptom=not episode.sustained
             or episode.held_s(_longest_silence_ms) < SUSTAINED_S,
         )
+
+
+def dead_links(timeline: Timeline) -> Iterator[Incident]:
+    """Times in which running members heard of each other only through third ones."""
+    hits = [Hit(node, sample) for node, sample in timeline if _unheard_peers(timeline, sample)]
+    for episode in timeline.episodes(hits):
+        if not episode.sustained:
+            continue
+        ways = {
+            (peer, node)
+            for node, sample in episode.hits
+            for peer in _unheard_peers(timeline, sample)
+        }
+        links = tuple(
+            BadLink(sender=sender, receiver=receiver, both_ways=both_ways, kind=DEAD)
+            for sender, receiver in sorted(ways)
+            for both_ways in [(receiver, sender) in ways]
+            if sender < receiver or not both_ways
+        )
+        plot = timeline.plot(episode, lambda sample: len(sample.unheard_peers))
+        text = "both ends were running, and heard of each other through other nodes"
+        for group in Sickness(links).link_groups:
+            ends = [group.node] if group.is_shared else sorted(group.links[0].ends)
+            yield Incident(
+                episode=episode,
+                subjects=tuple(map(show, ends)),
+                sentence=f"no message {episode.tense('gets', 'got')} through {group.way}",
+                evidence=(Evidence(text, "unheard members", "", plot),),
+                kind=DEAD,
+                next=f"look at the firewall, routes and link of {listed(ends)}",
+            )
+
+
+def _unheard_peers(timeline: Timeline, sample: NodeSample) -> list[str]:
+    return [peer for peer in sample.unheard_peers if _was_running(timeline, peer, sample)]
 
 
 def _longest_silence_ms(sample: NodeSample) -> int:

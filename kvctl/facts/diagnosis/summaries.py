@@ -38,6 +38,7 @@ SIGNS: tuple[tuple[Callable[[NodeSample], float], float], ...] = (
     (lambda s: sum(each.rows for each in s.clients), clients.COSTLY_ROWS_PER_S * SUSTAINED_S),
     (lambda s: sum(each.work_ms for each in s.clients), clients.COSTLY_MS_PER_S * SUSTAINED_S),
     (lambda s: sum(s.silent_peers.values()), 1),
+    (lambda s: sum(s.unheard_peers.values()), 1),
     *((partial(_held_ms, condition), 1) for condition in UNUSUAL),
     (lambda s: max(growth.backlogs(s).values(), default=0), growth.BACKLOG_MIN),
     (growth.connections, growth.LEAKED_MIN),

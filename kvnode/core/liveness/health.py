@@ -137,6 +137,7 @@ class Health:
             late_ms=int(link.late_ms),
             lost_percent=link.lost_percent,
             sick=peer in self._local.peers.sick,
+            disk_ms=link.said.disk_ms if link.said is not None else 0,
         )
 
     def check_invariants(self) -> None:

@@ -360,6 +360,7 @@ class Forwarder:
     def _fail(self, request: Forwarded, failure: Failure) -> None:
         local, ask = self._local, request.ask
         self._close(request)
+        local.counters["failed_" + failure.error.name.lower()] += 1
         maybe = type(ask) is Put and (failure.error == Error.INDETERMINATE or ask.retry)
         failed = Failed.of(failure, ask.rid, local.routes.epoch, maybe_applied=maybe)
         local.outbox.send(request.client, failed)

@@ -24,6 +24,7 @@ from kvnode.core.node import Node
 from kvnode.core.state.budget import Background
 from kvnode.protocol import causes, events
 from kvnode.protocol.activity import ProcessPause, SlowRequest
+from kvnode.protocol.checks import unheard_peers
 from kvnode.protocol.history import AskHistory, HistoryRows, ProbeReply
 from kvnode.protocol.measurements import COUNTERS, LinkFigures, NodeSample
 from kvnode.protocol.messages import Failed, NodeReport
@@ -327,6 +328,9 @@ class Recorder(Instruments):
             native_connections=native_connections,
             epoch=report.epoch if self._local.routes.is_member else 0,
             version=report.version,
+            unheard_peers=dict.fromkeys(
+                unheard_peers(report)[: config.SAMPLE_LINKS], round(lasted)
+            ),
         )
 
     def _count_connections(self, grown: Counter[str]) -> int:

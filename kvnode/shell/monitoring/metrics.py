@@ -19,10 +19,11 @@ from prometheus_client.registry import Collector
 from kvnode.config import keystate
 from kvnode.core.metering.counts import COUNTER_PREFIX
 from kvnode.protocol.annotations import under_replicated
+from kvnode.protocol.checks import unheard_peers, without_quorum
 from kvnode.protocol.dynamodb.errors import COUNTED, INTERNAL, THROTTLED, UNAVAILABLE
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.measurements import FAILED, KILLED, LinkFigures
-from kvnode.protocol.ring import majority
+from kvnode.protocol.reports import LinkView
 from kvnode.protocol.shares import rack_limit
 from kvnode.shell.monitoring.monitor import Figures
 
@@ -93,11 +94,15 @@ def _members(sample: Figures) -> Value:
     return {(state,): states[state] for state in ("up", "suspect", "down")}
 
 
-def _without_quorum(sample: Figures) -> Value:
-    down = {peer.node for peer in sample.report.peers if peer.state == "down"}
-    lost = {i for i, member in enumerate(sample.ring.members) if member.id in down}
-    owner_sets = Counter(sample.ring.owners) if lost else {}
-    return sum(n for each, n in owner_sets.items() if len({*each} - lost) < majority(len(each)))
+def _of_live_peers(read: Callable[[LinkView], float]) -> Callable[[Figures], Value]:
+    return lambda s: {
+        (peer.node,): read(peer.link) for peer in s.report.peers if peer.link and peer.state == "up"
+    }
+
+
+def _dead_links(sample: Figures) -> Value:
+    unheard = unheard_peers(sample.report)
+    return {(peer.node,): peer.node in unheard for peer in sample.report.peers if peer.link}
 
 
 def _in_one_rack(sample: Figures) -> Value:
@@ -157,8 +162,8 @@ METRICS = (
     Declared("member_protocol", "The protocol version used between members.", lambda s: s.report.protocol),
     Declared("ring_epoch", "The epoch of the ring that the node holds.", lambda s: s.ring.epoch),
     Declared("members", "Members by their state, as this node sees them.", _members, ("state",)),
-    Declared("partitions_without_quorum", "Partitions with a majority of owners down, as this node sees them.",
-             _without_quorum),
+    Declared("partitions_without_quorum", "Partitions without a quorum, as this node sees them.",
+             lambda s: without_quorum(s.ring, s.report)),
     Declared("partitions_under_replicated", "Partitions that lack copies after a forced removal.",
              lambda s: under_replicated(s.ring, s.report.annotations or ())),
     Declared("partitions_in_one_rack", "Partitions that would lose their quorum if one rack failed.",
@@ -271,6 +276,14 @@ METRICS = (
              _of_links(lambda link: link.outliers + link.lost), ("peer",)),
     Declared("link_retransmits_total", "TCP segments retransmitted to a peer.",
              _of_links(lambda link: link.retransmits), ("peer",)),
+    Declared("link_dead", "1 while a peer is up, and none of its messages gets to this node.",
+             _dead_links, ("peer",)),
+    Declared("link_delay_seconds", "How long the messages of a peer take to this node.",
+             _of_live_peers(lambda link: link.late_ms / 1000), ("peer",)),
+    Declared("link_loss_ratio", "The share of a peer's last heartbeats that were lost.",
+             _of_live_peers(lambda link: link.lost_percent / 100), ("peer",)),
+    Declared("commit_wait_seconds", "How long the oldest commit has waited for the disk.",
+             lambda s: s.report.commit_wait_ms / 1000),
     Declared("request_memory_bytes", "Estimated memory of large requests and unread replies.",
              _counter("request_memory_bytes")),
     Declared("memory_waiters", "Requests and connections that wait for request memory.",

@@ -15,6 +15,7 @@ from kvnode.protocol.messages import (
     RepairView,
     RootHash,
 )
+from kvnode.protocol.reports import LinkView
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NodeId
 
@@ -146,3 +147,16 @@ def cluster(
         )
         told = tuple(by_node.get(node) for node in THREE)
     return ClusterReport(1, ring3(), told, asked)
+
+
+def measured(own: NodeReport, links: Mapping[tuple[str, str], Mapping[str, int]]) -> NodeReport:
+    """A report with sound links, but for these: observer and peer -> the fields that differ."""
+    sound = LinkView(
+        unheard_ms=100, unconfirmed_ms=400, rtt_ms=1, late_ms=0, lost_percent=0, sick=False
+    )
+    replace = msgspec.structs.replace
+    peers = (
+        replace(peer, link=replace(sound, **links.get((own.id, peer.node), {})))
+        for peer in own.peers
+    )
+    return replace(own, peers=tuple(peers))

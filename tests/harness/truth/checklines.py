@@ -72,7 +72,7 @@ CLAIMS: dict[str, Callable[[Truth, str], bool]] = {
     "balance": _balance,
     "sizes": _sizes,
     **dict.fromkeys(
-        ("messages", "addresses", "versions", "settings", "keys", "damage", "modes"),
+        ("messages", "addresses", "versions", "settings", "keys", "damage", "modes", "commits"),
         _is_never_caused,
     ),
 }

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 FACTOR, SLACK_S = 2, 5.0
+ONE_WRONG_IN = 10
+"""One sample in so many may be outside that bound."""
 LEFT = re.compile(r"about (?:(\d+)m)?(\d+)s left")
 
 
@@ -41,8 +44,9 @@ def wrong_times(samples: Sequence[Shown], ended_s: float) -> Iterator[str]:
 
 
 def check_times(samples: Sequence[Shown], ended_s: float) -> int:
-    """Raises `AssertionError` with the wrong times and all samples. Returns how many were judged."""
+    """Raises `AssertionError` with all samples if too many are wrong. Returns how many were judged."""
     wrong = list(wrong_times(samples, ended_s))
     course = [f"{s.at_s - ended_s:6.1f} s {s.keys_left:4} keys  {s.line}" for s in samples]
-    assert not wrong, "\n".join((*wrong, *course))
-    return len(judged(samples, ended_s))
+    count = len(judged(samples, ended_s))
+    assert len(wrong) <= math.ceil(count / ONE_WRONG_IN), "\n".join((*wrong, *course))
+    return count

@@ -29,6 +29,7 @@ FOUND_AS = {
     "coverage": "member down",
     "r and w available": "member down",
     "network": "network partition",
+    "commits": "slow disk",
     "sentinel": "network partition",
 }
 """The rules of `kvctl check` outside `CHECKS`, and the rule of `causes.py` that finds each afterwards."""

@@ -119,8 +119,12 @@ def test_the_counts_are_those_of_trying_each_failure(reaches: list[int], up: int
     groups = [Reach(1 << i, reaches[i] & up | 1 << i) for i in set_bits(up)]
 
     def lost(gone: int) -> set[int]:
-        left = [g.reach & ~gone for g in groups if not g.nodes & gone]
-        return {p for p in range(SIX.q) if not any(serves(SIX, p, mask) for mask in left)}
+        left = {set_bits(g.nodes)[0]: g.reach & ~gone for g in groups if not g.nodes & gone}
+        return {
+            p
+            for p, owners in enumerate(SIX.owners)
+            if not any(serves(SIX, p, left.get(owner, 0)) for owner in owners)
+        }
 
     now = lost(0)
     later = [lost(1 << i) - now for i in range(6)]
