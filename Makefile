@@ -238,6 +238,11 @@ test-incidents: setup
 # Half an hour (or FOR="--minutes 2") of healthy load with a rolling restart, which must raise no finding.
 test-healthy: setup .venv/workloads/done
 	$(BIN)/python -m tests.incidents.healthy $(FOR)
+	$(if $(FOR),,$(MAKE) test-busy)
+
+# Ten minutes (or FOR="--minutes 2") at half the peak load, with a join and a rolling restart, and no false alarm.
+test-busy: setup
+	$(BIN)/python -m tests.incidents.busy $(FOR)
 
 # 1,000 restarts of each storage engine against a model (or FOR="COUNT SEED"): a quarter of an hour.
 test-engines: setup
@@ -292,7 +297,7 @@ test-console-seeds: setup
 # 30 seeds (or FOR=FIRST..LAST) of 20 random steps of an operator, under an open console: 90 s each, three at a time.
 # Without FOR, six large repairs follow. They run one at a time, because each needs all processors.
 test-console-truth: setup
-	TRUTH_SEEDS=$(or $(FOR),1..30) $(PYTEST) --dist load --maxschedchunk 1 -n $(WORKERS) tests/console/test_truth.py
+	TRUTH_SEEDS=$(or $(FOR),1..30) $(PYTEST) --dist load --maxschedchunk 1 -n $(WORKERS) tests/console/test_truth.py $(ARGS)
 	$(if $(FOR),,TRUTH_LARGE=1 $(PYTEST) tests/console/test_truth.py -k many_writes)
 
 # The verdict of status and check against gets and puts, beside every pair of faults (or FOR=1..100): ten minutes.

@@ -25,13 +25,13 @@ from msgspec.structs import replace
 
 from kvctl.facts.health import protocols, reached, set_bits, unsure
 from kvctl.facts.sentinels import named_nodes
-from kvctl.facts.sickness import Sickness, sickness_of
+from kvctl.facts.sickness import ClusterSickness, sickness_of
 from kvctl.output import Json, natural_key, show
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.ring import Ring, majority
 
-NO_SICKNESS = Sickness()
+NO_SICKNESS = ClusterSickness()
 
 
 class Side(Struct, frozen=True):
@@ -60,9 +60,9 @@ class Quorums(Struct, frozen=True):
     """Whether any side accepts puts in mode `eventual`."""
     mixed: bool = False
     """Whether members speak different protocols. Then that divides them, and not the network."""
-    sickness: Sickness = NO_SICKNESS
+    sickness: ClusterSickness = NO_SICKNESS
     """The bad links and slow disks. In a split, without the links between its sides."""
-    cut: Sickness = NO_SICKNESS
+    cut: ClusterSickness = NO_SICKNESS
     """The links between the sides."""
     readable: frozenset[int] = frozenset()
     """The partitions that lack a quorum only for writes, because disks hang."""
@@ -257,8 +257,8 @@ def quorums_of(ring: Ring, reports: Sequence[NodeReport | None]) -> Quorums:
 
 
 def _within_and_between_sides(
-    ring: Ring, reach: Mapping[int, int], sickness: Sickness
-) -> tuple[Sickness, Sickness]:
+    ring: Ring, reach: Mapping[int, int], sickness: ClusterSickness
+) -> tuple[ClusterSickness, ClusterSickness]:
     index = _indexes(ring) if sickness.links else {}
     within, between = [], []
     for link in sickness.links:
@@ -269,7 +269,7 @@ def _within_and_between_sides(
             within.append(link)
         else:
             between.append(link)
-    return Sickness(tuple(within), sickness.disks), Sickness(tuple(between))
+    return ClusterSickness(tuple(within), sickness.disks), ClusterSickness(tuple(between))
 
 
 def _with_costs(ring: Ring, groups: Sequence[Reach], quorums: Quorums) -> Quorums:
@@ -320,7 +320,7 @@ def _serves(
     )
 
 
-def obstacles_of(ring: Ring, sickness: Sickness, *, also_slow: bool = False) -> Obstacles:
+def obstacles_of(ring: Ring, sickness: ClusterSickness, *, also_slow: bool = False) -> Obstacles:
     """The links and disks that miss a request's deadline. `also_slow` adds those that may miss it."""
     if not sickness:
         return NO_OBSTACLES
@@ -335,7 +335,9 @@ def obstacles_of(ring: Ring, sickness: Sickness, *, also_slow: bool = False) -> 
     return Obstacles(cut_off, _mask(index[node] for node in hanging & index.keys()))
 
 
-def quorums_if_up(ring: Ring, up: Collection[int], sickness: Sickness = NO_SICKNESS) -> Quorums:
+def quorums_if_up(
+    ring: Ring, up: Collection[int], sickness: ClusterSickness = NO_SICKNESS
+) -> Quorums:
     """Find the quorums if these members are up and on one side."""
     everyone = _mask(up)
     groups = [Reach(everyone, everyone)] if up else []

@@ -28,7 +28,7 @@ ONE_WAY_SHARE = 0.75
 """A delay is in one direction if that has so much of the round trip."""
 
 
-class BadLink(Struct, frozen=True, kw_only=True):
+class SickLink(Struct, frozen=True, kw_only=True):
     """A link between two nodes that answer."""
 
     sender: str
@@ -87,7 +87,7 @@ class LinkGroup(NamedTuple):
 
     node: str
     """The node that they share. Of a single link, its sender."""
-    links: tuple[BadLink, ...]
+    links: tuple[SickLink, ...]
 
     @property
     def kind(self) -> str:
@@ -144,10 +144,10 @@ class LinkGroup(NamedTuple):
         return f"a round trip takes {seconds(worst)}: messages {way} are late"
 
 
-class Sickness(Struct, frozen=True, dict=True):
+class ClusterSickness(Struct, frozen=True, dict=True):
     """All bad links and slow disks of a cluster."""
 
-    links: tuple[BadLink, ...] = ()
+    links: tuple[SickLink, ...] = ()
     disks: tuple[SlowDisk, ...] = ()
 
     def __bool__(self) -> bool:
@@ -191,7 +191,7 @@ def seconds(ms: float) -> str:
     return f"{ms / 1000:.1f} s"
 
 
-def sickness_of(reports: Sequence[NodeReport | None]) -> Sickness:
+def sickness_of(reports: Sequence[NodeReport | None]) -> ClusterSickness:
     """Find the bad links and slow disks in the reports of a cluster."""
     answering = sorted(filter(None, reports), key=lambda report: natural_key(report.id))
     disks = tuple(
@@ -199,10 +199,10 @@ def sickness_of(reports: Sequence[NodeReport | None]) -> Sickness:
         for report in answering
         if report.commit_wait_ms and 2 * report.commit_wait_ms >= deadline_ms(report)
     )
-    return Sickness(tuple(_bad_links(answering)), disks)
+    return ClusterSickness(tuple(_bad_links(answering)), disks)
 
 
-def _bad_links(reports: Sequence[NodeReport]) -> Iterator[BadLink]:
+def _bad_links(reports: Sequence[NodeReport]) -> Iterator[SickLink]:
     views = {r.id: {peer.node: peer.link for peer in r.peers if peer.link} for r in reports}
     measuring = [report for report in reports if views[report.id]]
     for place, first in enumerate(measuring):
@@ -215,7 +215,7 @@ def _bad_links(reports: Sequence[NodeReport]) -> Iterator[BadLink]:
                 yield link
 
 
-def _judge_link(views: dict[str, LinkView], limit_ms: int) -> BadLink | None:
+def _judge_link(views: dict[str, LinkView], limit_ms: int) -> SickLink | None:
     """`views` has what each of the two ends has measured of the messages that it gets."""
     wait_ms = min(map(link_wait_ms, views.values()))
     is_usable = wait_ms < limit_ms
@@ -238,7 +238,7 @@ def _judge_link(views: dict[str, LinkView], limit_ms: int) -> BadLink | None:
     sender, receiver = views
     if receivers == [sender]:
         sender, receiver = receiver, sender
-    return BadLink(
+    return SickLink(
         sender=sender,
         receiver=receiver,
         both_ways=len(receivers) > 1,
@@ -248,7 +248,7 @@ def _judge_link(views: dict[str, LinkView], limit_ms: int) -> BadLink | None:
     )
 
 
-def _by_shared_node(links: list[BadLink]) -> Iterator[LinkGroup]:
+def _by_shared_node(links: list[SickLink]) -> Iterator[LinkGroup]:
     """Take the node with the most links, again and again."""
     while links:
         ((node, _),) = Counter(end for link in links for end in link.ends).most_common(1)

@@ -14,7 +14,7 @@ from collections.abc import Collection, Sequence
 
 from kvctl.facts.damage import damage_text
 from kvctl.facts.health import DOWN, UP, reports_of, sights, silent, unsure
-from kvctl.facts.sickness import BadLink, Sickness, sickness_of
+from kvctl.facts.sickness import ClusterSickness, SickLink, sickness_of
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.ring import Ring, majority
@@ -35,7 +35,7 @@ def stop_problem(cluster: ClusterReport, nodes: Sequence[str]) -> str:
         if disk.node not in nodes
     }
     lost, blamed = set(), set()
-    needed_links: set[BadLink] = set()
+    needed_links: set[SickLink] = set()
     for partition, owners in _owner_sets(ring):
         left = owners - set(nodes) - excluded.keys()
         links = [link for link in sickness.links if left.issuperset(link.ends)]
@@ -45,7 +45,7 @@ def stop_problem(cluster: ClusterReport, nodes: Sequence[str]) -> str:
             needed_links.update(links)
     if not lost:
         return ""
-    bad = Sickness(tuple(link for link in sickness.links if link in needed_links))
+    bad = ClusterSickness(tuple(link for link in sickness.links if link in needed_links))
     reasons = "; ".join(
         [
             *(f"{node} {excluded[node]}" for node in sorted(blamed)),
@@ -58,12 +58,12 @@ def stop_problem(cluster: ClusterReport, nodes: Sequence[str]) -> str:
     )
 
 
-def _most_reached(owners: Collection[str], links: Sequence[BadLink]) -> int:
+def _most_reached(owners: Collection[str], links: Sequence[SickLink]) -> int:
     """How many of these owners the best placed one reaches without these links, itself included."""
     return max((len(owners) - sum(o in link.ends for link in links) for o in owners), default=0)
 
 
-def _in_no_quorum(cluster: ClusterReport, sickness: Sickness) -> set[str]:
+def _in_no_quorum(cluster: ClusterReport, sickness: ClusterSickness) -> set[str]:
     """The nodes whose disk hangs, and those that reach no other node and are no majority alone."""
     cut = Counter(end for link in sickness.links if not link.is_usable for end in link.ends)
     others = len(reports_of(cluster)) - 1

@@ -7,6 +7,7 @@ import os
 
 import pytest
 
+from tests.harness.truth.faulty import FaultRun, rounds_of
 from tests.harness.truth.largerepair import watch_large_repair
 from tests.harness.truth.run import Run
 
@@ -16,6 +17,11 @@ SHORT_RUNS = [(3, 2), (4, 5), (5, 4)]
 RUNS = (
     [(seed, 20) for seed in range(FIRST, LAST + 1)] if "TRUTH_SEEDS" in os.environ else SHORT_RUNS
 )
+FAULT_RUNS = (
+    [(seed, rounds_of(seed)) for seed in range(FIRST, LAST + 1)]
+    if "TRUTH_SEEDS" in os.environ
+    else [(1, [("slow-disk", "slow-disk"), ("partition",)])]
+)
 
 
 @pytest.mark.timeout(1_200)
@@ -24,6 +30,15 @@ def test_the_screens_and_check_are_true_after_each_random_step(kvctl, monkeypatc
     monkeypatch.setenv("KVCTL_HOME", str(kvctl.home))
     run = Run(kvctl, seed)
     asyncio.run(run.run(steps))
+    print(f"seed {seed}: {dict(run.counts)}")
+
+
+@pytest.mark.timeout(1_200)
+@pytest.mark.parametrize(("seed", "rounds"), FAULT_RUNS, ids=[seed for seed, _ in FAULT_RUNS])
+def test_the_overview_says_what_requests_meet_beside_faults(kvctl, monkeypatch, seed, rounds):
+    monkeypatch.setenv("KVCTL_HOME", str(kvctl.home))
+    run = FaultRun(kvctl, seed)
+    asyncio.run(run.run(rounds))
     print(f"seed {seed}: {dict(run.counts)}")
 
 

@@ -26,7 +26,7 @@ from kvctl.facts.health import DOWN, UP, Held, held, sights
 from kvctl.facts.quorums import Quorums, quorums_of
 from kvctl.facts.roots import DIFFERING, EQUAL, SINGLE, UNKNOWN
 from kvctl.facts.shape import settled
-from kvctl.facts.sickness import Sickness
+from kvctl.facts.sickness import ClusterSickness
 from kvctl.output import natural_key, show
 from kvctl.render.faults import Listed, of_nodes
 from kvctl.render.merkle import keys_covered
@@ -496,7 +496,7 @@ def _with_sides(rows: tuple[NodeRow, ...], quorums: Quorums) -> tuple[NodeRow, .
     return tuple(msgspec.structs.replace(row, side=sides.get(row.id)) for row in rows)
 
 
-def _with_sickness(rows: tuple[NodeRow, ...], sickness: Sickness) -> tuple[NodeRow, ...]:
+def _with_sickness(rows: tuple[NodeRow, ...], sickness: ClusterSickness) -> tuple[NodeRow, ...]:
     if not sickness:
         return rows
     return tuple(msgspec.structs.replace(row, sickness=sickness.of_node(row.id)) for row in rows)

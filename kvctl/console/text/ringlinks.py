@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
+from itertools import product
 
 from kvctl.console.model.view import node_list
 from kvctl.console.text.canvas import XY, Canvas, between
 from kvctl.console.widgets.tones import Line
-from kvctl.facts.sickness import DEAD, LOSSY, SLOW, BadLink, LinkGroup, Sickness
+from kvctl.facts.sickness import DEAD, LOSSY, SLOW, ClusterSickness, LinkGroup, SickLink
 from kvctl.output import show
 
 MARKS = {DEAD: "╳", SLOW: "~", LOSSY: "%"}
@@ -24,7 +25,7 @@ ARROWS = "→↘↓↙←↖↑↗"
 LINES_MAX = 6
 
 
-def draw_links(canvas: Canvas, sickness: Sickness, places: Mapping[str, XY]) -> None:
+def draw_links(canvas: Canvas, sickness: ClusterSickness, places: Mapping[str, XY]) -> None:
     """Join the ends of each bad link whose nodes have a place. Call it after their names are drawn."""
     links = [link for link in sickness.links if places.keys() >= set(link.ends)]
     if len(links) > LINES_MAX:
@@ -35,12 +36,15 @@ def draw_links(canvas: Canvas, sickness: Sickness, places: Mapping[str, XY]) -> 
         tone = TONES[link.kind]
         canvas.line(start, end, tone, every=2 if link.kind == LOSSY else 1)
         mark = _mark(link, start, end)
-        spots = (between(start, end, share) for share in (0.5, 0.4, 0.6, 0.3, 0.7))
-        if spot := next((spot for spot in spots if canvas.is_free(spot, mark, 0)), None):
-            canvas.label(spot, mark, tone)
+        # Between neighbours in a small ring there is room only in the row below or above.
+        for below, share in product((0, 1, -1), (0.5, 0.4, 0.6, 0.3, 0.7)):
+            spot = between(start, end, share)
+            if canvas.is_free(spot, mark, below):
+                canvas.label(spot, mark, tone, below)
+                break
 
 
-def _mark(link: BadLink, start: XY, end: XY) -> str:
+def _mark(link: SickLink, start: XY, end: XY) -> str:
     mark = MARKS[link.kind]
     if link.both_ways:
         return mark
@@ -49,7 +53,7 @@ def _mark(link: BadLink, start: XY, end: XY) -> str:
     return arrow + mark if end[0] < start[0] else mark + arrow
 
 
-def caption(sickness: Sickness, width: int) -> str:
+def caption(sickness: ClusterSickness, width: int) -> str:
     """Say what the marks stand for, as far as there is room. Empty if there are none."""
     parts = [_brief(group) for group in sickness.link_groups]
     disks: dict[str, list[str]] = {}
@@ -72,7 +76,7 @@ def _brief(group: LinkGroup) -> str:
     return f"{mark} {group.kind} link {node}{'↔' if link.both_ways else '→'}{show(link.receiver)}"
 
 
-def link_legend(sickness: Sickness) -> list[Line]:
+def link_legend(sickness: ClusterSickness) -> list[Line]:
     """What the marks mean that the ring has now."""
     kinds = {link.kind for link in sickness.links}
     marks = [(MARKS[kind], TONES[kind], f"a {kind} link") for kind in MARKS if kind in kinds]

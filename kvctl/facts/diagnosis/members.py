@@ -15,7 +15,7 @@ from kvctl.facts.diagnosis.timeline import SUSTAINED_S, Episode, Hit, Incident, 
 from kvctl.facts.diagnosis.wording import listed
 from kvctl.facts.evidence import Evidence
 from kvctl.facts.health import span
-from kvctl.facts.sickness import DEAD, BadLink, Sickness
+from kvctl.facts.sickness import DEAD, ClusterSickness, SickLink
 from kvctl.output import show, suggest
 from kvnode.protocol.measurements import CLEAN, FAILED, FIRST, KILLED, NodeSample
 
@@ -63,14 +63,14 @@ def dead_links(timeline: Timeline) -> Iterator[Incident]:
             for peer in _unheard_peers(timeline, sample)
         }
         links = tuple(
-            BadLink(sender=sender, receiver=receiver, both_ways=both_ways, kind=DEAD)
+            SickLink(sender=sender, receiver=receiver, both_ways=both_ways, kind=DEAD)
             for sender, receiver in sorted(ways)
             for both_ways in [(receiver, sender) in ways]
             if sender < receiver or not both_ways
         )
         plot = timeline.plot(episode, lambda sample: len(sample.unheard_peers))
         text = "both ends were running, and heard of each other through other nodes"
-        for group in Sickness(links).link_groups:
+        for group in ClusterSickness(links).link_groups:
             ends = [group.node] if group.is_shared else sorted(group.links[0].ends)
             yield Incident(
                 episode=episode,

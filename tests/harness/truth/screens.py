@@ -46,6 +46,10 @@ class Reader:
         x, y, width, height = self._app.screen.query_one(f"#{widget}").region
         return "\n".join(line[x : x + width] for line in self._lines[y : y + height])
 
+    def verdict(self) -> str:
+        """The overview's verdict in one line, without the share of requests that succeed."""
+        return re.sub(r"traffic \d+% ok ", "", " ".join(self.text("verdict").split()))
+
     def repair_line(self) -> str:
         """The last line of the panel Merkle repair, as it is now."""
         self._lines = screen_text(self._app).splitlines()
@@ -146,7 +150,7 @@ def _ring_picture(text: str, truth: Truth) -> Iterator[str]:
 
 def overview(reader: Reader, truth: Truth) -> Iterator[str]:
     yield from header(reader, truth)
-    yield from _verdict(" ".join(reader.text("verdict").split()), truth)
+    yield from _verdict(reader.verdict(), truth)
     yield from _ring_picture(reader.text("circle"), truth)
     yield from _node_table(reader.table("nodes"), truth)
     yield from _handoff(reader.text("handoff"), truth)

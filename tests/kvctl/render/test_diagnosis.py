@@ -186,6 +186,7 @@ def test_a_slow_disk_is_told_with_its_figures_and_its_time():
         (CUT_OFF | with_cron({}, cut_off=1), ("slow subscriber", "cron")),
         (CUT_OFF, ("slow subscriber",)),
         ({"silent_peers": {"n1": 2_000}}, ("network partition", "n1", "n3")),
+        ({"unheard_peers": {"n1": 2_000}}, ("bad link", "n1", "n3")),
         ({"seconds": PAST, "disk_free_bytes": GB // 4}, ("failed check", "n3")),
         ({"latency": {70: 100}}, ("unexplained", "n3")),
         # A cause with its symptoms.
