@@ -83,7 +83,7 @@ def dead_links(timeline: Timeline) -> Iterator[Incident]:
 
 
 def _unheard_peers(timeline: Timeline, sample: NodeSample) -> list[str]:
-    return [peer for peer in sample.unheard_peers if _was_running(timeline, peer, sample)]
+    return [node for node in sample.unheard_peers if _was_running(timeline, node, sample)]
 
 
 def _longest_silence_ms(sample: NodeSample) -> int:
