@@ -195,7 +195,7 @@ class Health:
         local, passed = self._local, now - self._ticked_at
         if passed > config.BEHIND_MS:
             self._resumed_at = now
-        if passed > config.STALL_MS or local.deaf:
+        if (self._ticked_at and passed > config.STALL_MS) or local.deaf:
             local.peers.excused_at = now
         if not local.deaf:
             self._reading_at = now

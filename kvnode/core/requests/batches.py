@@ -67,8 +67,10 @@ class PutBatch(Struct, gc=False):
     size: int = 0
     deadline: Millis = NO_TIMER
     """The earliest among the puts."""
+    late_at: Millis = NO_TIMER
+    """When its owners are late."""
     look_at: Millis = NO_TIMER
-    """When its owners are late; after that, at most its deadline."""
+    """When it may have to be split: at its deadline at the latest."""
 
 
 class PutBatches:
@@ -150,11 +152,9 @@ class PutBatches:
             if follows:
                 follow.append(place)
         batch.deadline = batch.started + min(map(local.settings.lasts, timeouts))
-        batch.look_at = batch.started + config.LATE_OWNER_MS
-        if local.peers.sick or batch.deadline < batch.look_at:
-            any_sick = local.peers.any_sick(batch.peers)
-            late_at = owners_are_late_at(batch.started, batch.deadline, any_sick=any_sick)
-            batch.look_at = min(late_at, batch.deadline)
+        any_sick = bool(local.peers.sick) and local.peers.any_sick(batch.peers)
+        batch.late_at = owners_are_late_at(batch.started, batch.deadline, any_sick=any_sick)
+        batch.look_at = min(batch.late_at, batch.deadline)
         epochs = local.routes.epochs_of(keys)
         for peer in batch.peers:
             if peer not in local.peers.suspected:
@@ -245,7 +245,7 @@ class PutBatches:
                 quorum.count(owner)
             quorum.done = quorum.enough
             if quorum.sloppy and not quorum.done:
-                self._late_owners.watch(rid, batch.look_at)
+                self._late_owners.watch(rid, batch.late_at)
         return [(rid, ledger.quorums[rid], put) for rid, put in zip(rids, batch.puts, strict=True)]
 
     def split(self, peer: NodeId | None = None) -> None:

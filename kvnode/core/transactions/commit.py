@@ -232,7 +232,7 @@ class BatchCommit:
                 return plan
             if not plan.changes:
                 return plan.replies
-            if self._left_ms < 1:
+            if self._left_ms <= 0:
                 return ABORTED
             verbatim = self._local.protocol >= VERBATIM_PROTOCOL
             old, new = plan.reads[key], plan.changes[key]

@@ -51,7 +51,7 @@ def test_a_fallback_that_comes_to_own_the_key_is_one_vote_and_not_two() -> None:
     """A put needs all three owners. One is down, and a fallback keeps the value for it; another one
     is slow. That one leaves meanwhile, and the fallback takes its place: it holds one copy.
     """
-    world = world_of(5)
+    world = world_of(4)  # a second fallback would stand in for the slow owner
     a, b, c = world.owners("k")
     world.crash(c)
     world.run(3_000)
