@@ -15,7 +15,7 @@ partition has a quorum if one of its owners reaches a majority of them.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from operator import ge
 from typing import NamedTuple
@@ -280,27 +280,30 @@ def _with_costs(ring: Ring, groups: Sequence[Reach], quorums: Quorums) -> Quorum
     coordinators = _coordinators(groups, obstacles)
     answering = {node for group in groups for node in set_bits(group.nodes)}
     named = None if quorums.split else _indexes(ring).get(quorums.named)
-    without_puts, lost_to_named, bridged = set(), set(), set()
+    by_owners: defaultdict[tuple[int, ...], set[int]] = defaultdict(set)
     for partition, owners in enumerate(ring.owners):
-        need = majority(len(owners))
+        by_owners[owners].add(partition)
+    without_puts: set[int] = set()
+    lost_to_named: set[int] = set()
+    bridged: set[int] = set()
+    for owners, partitions in by_owners.items():
+        mask, need = _mask(owners), majority(len(owners))
         # Clients turn to another node only if no owner answers.
         asked = answering.intersection(owners) or answering
         if all(coordinators[node].with_room < need for node in asked & coordinators.keys()):
-            without_puts.add(partition)
-        mask = _mask(owners)
-        if partition in lost and any(
-            (each.voters & mask).bit_count() >= need for each in coordinators.values()
-        ):
-            bridged.add(partition)
-        if named in answering and not _serves(named, owners, coordinators, obstacles):
-            lost_to_named.add(partition)
+            without_puts |= partitions
+        if partitions <= lost:
+            if any((each.voters & mask).bit_count() >= need for each in coordinators.values()):
+                bridged |= partitions
+        elif named in answering and not _serves(named, owners, coordinators, obstacles):
+            lost_to_named |= partitions
     return replace(
         quorums,
         readable=lost.difference(for_reads.lost_partitions),
         bridged=frozenset(bridged),
         unreliable=frozenset(prompt.lost_partitions) - lost,
         without_puts=frozenset(without_puts),
-        lost_to_named=frozenset(lost_to_named) - lost,
+        lost_to_named=frozenset(lost_to_named),
     )
 
 

@@ -436,7 +436,8 @@ class Cluster:
             )
 
     def _cut_off(self, name: str, others: set[str]) -> set[str]:
-        """Those of the other nodes that have a partition between themselves and this one."""
+        """Those of the other nodes whose link with this one has a fault that loses or delays messages."""
+        from kvnode.protocol.faultkinds import CORRUPT, DELAY, DROP, PARTITION
         from kvnode.protocol.faults import FaultList, ListFaults
         from kvnode.protocol.types import NodeId
 
@@ -444,15 +445,23 @@ class Cluster:
             return set()
         try:
             with self.client([self.node(other).address for other in others]) as client:
-                answers = client.admin.ask_each(lambda rid, _: ListFaults(rid), others, 1.0)
+                answers = client.admin.ask_each(
+                    lambda rid, _: ListFaults(rid), {name, *others}, 1.0
+                )
         except KvError:
             return set()
+        faults = [
+            fault
+            for answer in answers.values()
+            if isinstance(answer, FaultList)
+            for fault in answer.faults
+            if fault.kind in (PARTITION, DELAY, DROP, CORRUPT)
+        ]
         started = NodeId(name)
         return {
             other
-            for other, answer in answers.items()
-            if isinstance(answer, FaultList)
-            and any(f.cuts(other, started) or f.cuts(started, other) for f in answer.faults)
+            for other in map(NodeId, others)
+            if any(f.strikes(other, started) or f.strikes(started, other) for f in faults)
         }
 
     def wait_sees(

@@ -51,7 +51,7 @@ def loaded(kvctl: Kvctl, monkeypatch: pytest.MonkeyPatch) -> Iterator[Kvctl]:
         thread.join()
 
 
-HEALTHY = r"5 up [^$]*READ-WRITE +all 256"
+HEALTHY = r"5 up [^$]*READ-WRITE +(traffic \d+% ok +)?all 256"
 """The overview when all nodes are up: the status line, and below it the answer."""
 
 

@@ -393,6 +393,14 @@ def test_a_node_is_started_while_the_network_is_split(kvctl: Kvctl) -> None:
         assert ran.code == 0, ran.errors
 
 
+def test_a_paused_node_is_healed_beside_one_whose_messages_are_lost(kvctl: Kvctl) -> None:
+    """The heal does not wait for it to see the node that it heals next."""
+    kvctl.up(3, "-q", "16")
+    for line in ("drop n2 100% --for 10m --yes", "pause n1 --for 10m --yes", "heal --all"):
+        ran = kvctl("fault", *line.split())
+        assert ran.code == 0, ran.errors
+
+
 def test_jitter_goes_with_delay_alone(cluster: Cluster) -> None:
     """A usage error that says so."""
     for kind in ("drop", "duplicate", "reorder", "corrupt"):

@@ -96,9 +96,9 @@ KEYS = (
     ),
     Key(
         id="cut_link",
-        keys="C",
+        keys="B",
         action="cut_link",
-        label="Cut link",
+        label="Break link",
         about="cut the link between the marked node and one that you choose, for 5 minutes",
         show=True,
     ),

@@ -12,6 +12,7 @@ COMMON = {
     "quorum": "a majority of the owners of a partition. Modes quorum and strong need one. Partitions "
     "without one are `lost` until owners return. If the failure of a single node could take the "
     "quorum, a partition is `one failure away`, and otherwise `safe`.",
+    "SICK": "what is wrong with a node that answers: its disk, or several of its links.",
     "SIDE": "while the network is split, the group of nodes that reach each other.",
     "ST": "UN up, SN suspect (silent for too long), DN down, ?N up for others but silent here. "
     "UJ joins, UL leaves.",
@@ -34,7 +35,7 @@ COMMON = {
     "that node is unreachable, and thick and red without a quorum.",
     "exchange": "two owners compare a partition and send each other what is missing.",
 }
-NODE = ("ST", "SIDE", "NAMED", "HINTS", "P99", "SEEN", "KEYS", "DATA", "FAULT")
+NODE = ("ST", "SICK", "SIDE", "NAMED", "HINTS", "P99", "SEEN", "KEYS", "DATA", "FAULT")
 
 
 def _of(*names: str, **others: str) -> dict[str, str]:

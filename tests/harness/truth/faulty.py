@@ -95,11 +95,11 @@ class FaultRun:
         """Without a fault, the screen must stop blaming anything."""
         deadline = time.monotonic() + REST_S
         while True:
-            verdict, screen = await self._verdict(), self._reader.text()
+            verdict, ring = await self._verdict(), self._reader.text("circle")
             is_sound = verdict.startswith("READ-WRITE") and "failure away" not in verdict
-            if is_sound and not re.search(r"(dead|slow|lossy) link|disk hangs|slow disk", screen):
+            if is_sound and not re.search(r"(dead|slow|lossy) link|disk hangs|slow disk", ring):
                 return
-            assert time.monotonic() < deadline, screen
+            assert time.monotonic() < deadline, self._reader.text()
             await asyncio.sleep(PAUSE_S)
 
     def _draw(self, kind, node):
