@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from kvctl import KvError
+from kvctl.scenarios.cues import OUTPUT
 
 from .crash import Writer, writing
 from .stage import Stage
@@ -66,7 +67,7 @@ def join(stage: Stage) -> str:
     """A new node: started, staged, planned, committed, watched."""
     stage.say("\nWhile a client keeps writing, a new node is started. It owns nothing yet.")
     node = str(stage.kvctl("node", "add", "-o", "json", show=False).json["node"])
-    stage.kvctl("node", "ls", screen="nodes", awaits=node)
+    stage.kvctl("node", "ls", screen=OUTPUT)
     stage.say("A join is first only staged. The plan then says what it would move and cost:")
     stage.kvctl("cluster", "join", node, awaits="staged: ")
     plan = planned(stage)
