@@ -247,7 +247,7 @@ class Overview(Page):
     def action_cut_link(self) -> None:
         """Offer the links of the marked node, beginning with that to the next node."""
         node = self.marked_node
-        names = [row.id for row in self.board.view.sorted_rows if row.fresh or row.id == node]
+        names = [str(row.id) for row in self.board.view.sorted_rows if row.fresh or row.id == node]
         at = names.index(node) if node in names else 0
         choices = {
             f"{show(node)} ↔ {show(peer)}": Action(

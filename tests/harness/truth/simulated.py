@@ -117,17 +117,21 @@ class Run:
             world.clients.question(b"operator", name, request, answers.append)
         world.run(100)
         cluster = joined(answers)
-        reports = tuple(report and self._with_port(report) for report in cluster.reports)
+        reports = tuple(report and self._completed(report) for report in cluster.reports)
         return replace(cluster, reports=reports)
 
-    def _with_port(self, report):
-        """Add what a real node's shell says of its Sentinel port."""
+    def _completed(self, report):
+        """Add what a real node's shell says of its Sentinel port, and of a full disk."""
         replies = []
         wire = self.world.node(report.id).door.connect_sentinel()
         wire.send([(b"SENTINEL", b"GET-MASTER-ADDR-BY-NAME", b"mymaster")], replies.append)
         self.world.run(10)
         named = replies[0][0].decode() if replies and isinstance(replies[0], list) else ""
-        return replace(report, doors=(DoorView("sentinel", "", 0, 0, 0.0, named),))
+        is_full = bool(self.world.disk(report.id).fullness)
+        doors = (DoorView("sentinel", "", 0, 0, 0.0, named),)
+        return replace(
+            report, doors=doors, disk_full=is_full, writable=report.writable and not is_full
+        )
 
     def send(self, named):
         """Send each kind of request to each partition. Returns their errors, once they have ended."""
