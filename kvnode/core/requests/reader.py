@@ -256,13 +256,13 @@ class Reader:
 
     def _pass_late_owners(self, rid: int, quorum: GetQuorum) -> None:
         """If sick owners keep a read waiting, their links may have lost the question, and fallbacks may have what
-        was written beside them. They stay awaited.
+        was written beside them. They stay awaited. Owners that were skipped are asked too.
         """
         local, owners = self._local, quorum.uncounted_owners
         heappush(self._late, (local.now + config.LATE_OWNER_MS / 2, rid))
         if not local.peers.any_sick(quorum.waiting):
             return
-        self._question(rid, quorum, quorum.waiting)
+        self._ask(rid, quorum, tuple(o for o in owners if o not in local.peers.suspected))
         if not quorum.sloppy:
             return
         known = {local.me, *(quorum.called or ()), *local.peers.out(EVENTUAL), *local.peers.sick}

@@ -118,6 +118,18 @@ def test_a_put_asks_one_fallback_once_its_owners_are_late():
     assert world.hinted == 2
 
 
+@pytest.mark.parametrize("mode", ["eventual", "quorum"])
+def test_a_read_that_a_sick_owner_keeps_waiting_asks_the_owner_that_it_skipped(mode):
+    world = started(nodes=5)
+    first, hanging, skipped = world.owners("k")
+    slow_disks(world, 60_000, hanging)
+    assert type(world.wait(world.put("k", "v", first)).result) is Written
+    world.run(1_200)
+    assert sick_by(world, first) == [hanging]
+    world.node(first).local.peers.avoid(skipped, world.node(first).local.now)
+    assert world.wait(world.get("k", first, mode=mode)).values == [b"v"]
+
+
 def test_owners_that_answer_sooner_cause_no_hint():
     put, asked, _ = put_beside_late_owners(late_ms=500)
     assert type(put.result) is Written and not asked
