@@ -36,9 +36,8 @@ SETTLING = ENDINGS - {COMMIT}
 class Serving(Protocol):
     """A task (`tasks/scheduler.py`)."""
 
-    @property
-    def serves(self) -> Callable[[], Requests]:
-        """Tells the requests for which it writes."""
+    serves: Callable[[], Requests]
+    """Tells the requests for which it writes."""
 
 
 class AbandonedWrites:
