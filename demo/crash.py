@@ -88,7 +88,7 @@ def tell(stage: Stage) -> None:
     stage.kvctl("fault", "restart", "n3", awaits="5 up")
     stage.wait("n3", stage.all_up)
 
-    stage.say("\nNow the power goes: all five nodes are killed in the middle of writing.")
+    stage.say("\nA client writes again. In a moment the power goes, and all five nodes are killed.")
     second = Writer(client, b"late", pause_s)
     with writing(second):
         viewer.sleep(LOAD_S / 2)

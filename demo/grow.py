@@ -99,6 +99,7 @@ def leave(stage: Stage, node: str) -> None:
     )
     stage.kvctl("cluster", "commit", awaits=MOVING)
     moved(stage)
+    stage.say(f"The others have all that {node} had.", screen="overview")
     members = [n["id"] for n in stage.status()["nodes"] if n["member"] != "outside"]
     stage.claim(
         f"{node} has left: {', '.join(members)} remain", node not in members, screen="overview"

@@ -46,7 +46,9 @@ def tell(stage: Stage) -> None:
         stage.look(screen=OUTPUT)
         stage.claim("the roots differ", before["alike"] is False)
 
-        stage.say("\nRepair goes on, and two replicas compare their trees.", screen="overview")
+        stage.say(
+            "\nNext, repair is resumed, and two replicas compare their trees.", screen="overview"
+        )
         stage.kvctl("repair", "resume", show=False)
         trace = repairing_exchange(stage, client, loss)
         stage.say(

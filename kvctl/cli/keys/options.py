@@ -15,7 +15,8 @@ W = Annotated[
         "-w",
         metavar="N",
         help="Replicas that must store the write: a number, one, local, quorum or all. In mode "
-        "eventual, a hint for an unreachable replica counts too.",
+        "eventual, a hint that another node keeps for an unreachable replica counts too. An "
+        "isolated node needs -w 1.",
         show_default="quorum",
     ),
 ]
@@ -68,7 +69,8 @@ As = Annotated[
     typer.Option(
         "--as",
         metavar="NAME",
-        help="Write as this person. Concurrent writes of two people become siblings.",
+        help="Write as this person. Two puts become siblings if both give the same --context, or "
+        "are made on two sides of a partition.",
     ),
 ]
 Explain = Annotated[
