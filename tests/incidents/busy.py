@@ -42,7 +42,7 @@ def keep_loaded(kvctl: Kvctl, rate: int, until: float) -> None:
     while time.monotonic() < until:
         result = bench(kvctl, "--rate", str(rate))
         print(
-            f"{result['ops_per_s']:,.0f} requests a second, {result['errors']} errors", flush=True
+            f"{result['ops_per_s']:,.0f} requests a second, errors: {result['errors']}", flush=True
         )
 
 
@@ -57,7 +57,7 @@ def operate(kvctl: Kvctl, seconds: float) -> None:
             assert time.monotonic() < deadline, ran.errors
             time.sleep(1)
         print(f"restarting {node}", flush=True)
-        run(kvctl, "node", "restart", node)
+        run(kvctl, "fault", "restart", node, "--yes")
 
 
 def alarms(client: Client) -> Iterator[str]:
