@@ -1,7 +1,7 @@
 """News: how one fact about a node went from member to member, by their own events. Pure.
 
 Promises: every step is an event of the member that took it, with the sources that it named. Never:
-corrects their clocks, so steps of different members may be out of order by their skew.
+corrects their times, so steps of different members may be out of order by a small skew.
 
     n1: n3 has been silent for 1720 ms                    n1 is a reporter
     n2: n3: up -> suspect (suspected by n1)          ─►   n2 has heard of one reporter

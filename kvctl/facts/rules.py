@@ -54,6 +54,7 @@ from kvctl.facts.thresholds import (
     disk_is_short,
     key_problems,
     oversized_text,
+    wrong_clocks,
 )
 from kvctl.facts.tombstones import has_many_tombstones, tombstones_text
 from kvctl.output import natural_list, show, suggest, tally
@@ -392,9 +393,16 @@ def _clocks(cluster: ClusterReport) -> Finding:
     reports = reports_of(cluster)
     spread = clock_spread_ms(reports)
     state = FAIL if spread >= CLOCK_AHEAD_MAX_MS else WARN if clocks_differ(reports) else OK
-    return Finding(
-        "clock skew", state, f"the clocks{_on_answering(cluster)} are at most {spread} ms apart"
-    )
+    text = f"the clocks{_on_answering(cluster)} are at most {spread} ms apart"
+    wrong = wrong_clocks(reports)
+    if not wrong:
+        return Finding("clock skew", state, text)
+    offsets = [
+        f"{show(node)} is {span(abs(ms))} {'ahead' if ms > 0 else 'behind'}"
+        for node, ms in wrong.items()
+    ]
+    advice = f"set the clock of {natural_list(map(show, wrong))}"
+    return Finding("clock skew", state, f"{natural_list(offsets)}; {text}", advice)
 
 
 def _repair_age(cluster: ClusterReport) -> Finding:

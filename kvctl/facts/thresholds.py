@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from statistics import median_low
 
 from kvctl.output import show, tally
 from kvnode.config import CLOCKS_APART_MS, Settings
@@ -39,6 +40,17 @@ def clock_spread_ms(reports: Iterable[NodeReport]) -> int:
     """
     walls = [report.wall_ms for report in reports]
     return max(walls) - min(walls) if walls else 0
+
+
+def wrong_clocks(reports: Iterable[NodeReport]) -> dict[str, int]:
+    """Node -> by how many ms its clock is ahead of the median, for those that are too far from it.
+
+    It is empty unless most clocks agree, because only then is it known which ones are wrong.
+    """
+    walls: dict[str, int] = {report.id: report.wall_ms for report in reports}
+    middle = median_low(walls.values()) if walls else 0
+    wrong = {node: ms - middle for node, ms in walls.items() if abs(ms - middle) > CLOCK_WARN_MS}
+    return wrong if 2 * len(wrong) < len(walls) else {}
 
 
 def clocks_differ(reports: Iterable[NodeReport]) -> bool:

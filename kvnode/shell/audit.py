@@ -75,7 +75,7 @@ class AuditTrail:
 
     def begin(self, token: Hashable, text: str) -> None:
         """A command has arrived. `text` says who sent what."""
-        record = AuditRecord(0, self._local.wall, _shortened(text))
+        record = AuditRecord(0, self._local.cluster_wall, _shortened(text))
         self._unfinished[token] = record
         self._local.event(events.COMMAND_STARTED(command=record.text))
         self._note_unfinished()
@@ -91,7 +91,7 @@ class AuditTrail:
         if outcome.harmless:
             self._local.event(event)
         else:
-            self._keep(self._local.wall, event)
+            self._keep(self._local.cluster_wall, event)
             self.save()
 
     def save(self) -> None:

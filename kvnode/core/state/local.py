@@ -6,8 +6,8 @@ within a turn. Never: holds the logic of a mechanism.
 Five clocks, and what each is for:
 
     now            ms since some moment, never runs backwards   deadlines and timers of this node
-    wall           ms since 1970, as the machine says           what people see
-    cluster_wall   the median of the members' wall clocks       times to live
+    wall           ms since 1970, as the machine says           comparing clocks
+    cluster_wall   the median of the members' wall clocks       times to live, events and history
     steady         the wall clock at boot, plus `now`           deadlines that other nodes judge by
     clock          above all times seen so far                  names of versions (`values/clock.py`)
 """
@@ -309,8 +309,8 @@ class Local:
         return partition in standing.refilling or (standing.restoring and self.intake.active)
 
     def event(self, occurrence: Occurrence) -> None:
-        """Remember that something happened."""
-        self.events.add(self.clock.wall, occurrence)
+        """Remember that something happened. One wrong clock must not disorder the events of all."""
+        self.events.add(self.cluster_wall, occurrence)
 
     def ignore(self, what: str) -> None:
         """Count a message that was rightly ignored, by what it was."""

@@ -36,3 +36,18 @@ def test_the_console_and_check_warn_of_the_same_cluster(
 
     assert (by_rule[rule] == "WARN") == warns
     assert (rule in troubles) == warns
+
+
+@pytest.mark.parametrize(
+    ("ahead_ms", "told"),
+    [
+        ((0, 90_000, 0), "n2 is 1m30s ahead; "),
+        ((-5_000, 0, 300), "n1 is 5s behind; "),
+        ((-9_000, 0, 9_000), "the clocks are"),
+        ((0, 9_000), "the clocks"),
+    ],
+)
+def test_a_wrong_clock_is_named_if_most_clocks_agree(ahead_ms, told):
+    reports = [report(n, wall_ms=WALL + ms) for n, ms in zip((N1, N2, N3), ahead_ms, strict=False)]
+    (found,) = (each for each in findings(cluster(*reports)) if each.rule == "clock skew")
+    assert found.state != "OK" and found.detail.startswith(told)
