@@ -22,6 +22,7 @@ from kvctl.client.errors import Indeterminate, Invalid, KvError, Refused, Unavai
 from kvctl.client.operations import PASSING
 from kvctl.facts.health import reports_of
 from kvctl.operate.copying import RETRY_PAUSES_S
+from kvctl.operate.look import look
 from kvctl.operate.tables import find_table
 
 BATCH_ITEMS, REPLY_S = 25, 60
@@ -67,7 +68,7 @@ class TablePort:
         self._table = find_table(client, table).name
         ports = [
             (door.address, report)
-            for report in reports_of(client.admin.status())
+            for report in reports_of(look(client))
             for door in report.doors
             if door.protocol == "dynamodb"
         ]

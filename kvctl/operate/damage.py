@@ -17,6 +17,7 @@ from kvctl.client.errors import Indeterminate, KvError, Refused
 from kvctl.facts.damage import damage_text, needs_operator
 from kvctl.local.bitrot import Rotted, rot
 from kvctl.local.cluster import Cluster
+from kvctl.operate.look import look
 from kvctl.operate.orders import obeyed
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import RunScrub
@@ -74,7 +75,7 @@ def _order_scrub(
 def reports_by_node(client: Client) -> dict[str, NodeReport]:
     """The reports of the members that answer."""
     with suppress(KvError):
-        return {report.id: report for report in client.admin.status().reports if report}
+        return {report.id: report for report in look(client).reports if report}
     return {}
 
 

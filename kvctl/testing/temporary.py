@@ -24,6 +24,7 @@ from kvctl.facts.sentinels import named_nodes, sentinels_agree
 from kvctl.local import processes
 from kvctl.local.cluster import LOOK_S, START_S, Cluster
 from kvctl.operate import damage, lostwrites, nodefaults
+from kvctl.operate.look import look
 from kvctl.operate.tables import list_tables
 from kvctl.scenarios.machines import Machines, temporary_cluster
 from kvctl.testing.emptying import (
@@ -140,7 +141,7 @@ class TemporaryCluster:
         self._check_open()
         if not self.sentinels:
             raise Misused("this cluster has no Sentinel ports: start it with sentinel=True")
-        named = named_nodes(filter(None, self._admin.admin.status().reports))
+        named = named_nodes(filter(None, look(self._admin).reports))
         return next(filter(None, named), None)
 
     def client(self, **options: Any) -> Client:

@@ -29,6 +29,13 @@ def writes(client, value):
     return False
 
 
+def test_the_fixture_hears_the_ports_on_both_sides_of_a_partition():
+    with cluster(3, sentinel=True) as running:
+        running.partition(named := running.named_node())
+        others = set(running.nodes) - {named}
+        assert eventually(lambda: running.named_node() in others)
+
+
 @pytest.mark.parametrize(
     ("nodes", "faults"), [(3, ("pause", "kill")), *later((3, FAULTS), (5, FAULTS))]
 )
@@ -43,7 +50,7 @@ def test_writes_go_on_and_none_that_was_given_up_replaces_a_later_one(nodes, fau
                 writes(client, "given up")
                 assert eventually(lambda: writes(client, fault))  # noqa: B023
                 running.heal()
-                assert running.named_node() != named
+                assert eventually(running.named_node) in set(running.nodes) - {named}
                 with redis.from_url(running.node(named).redis_url) as returned:
                     assert returned.get("k") == fault.encode()
 

@@ -43,6 +43,7 @@ from kvctl.facts.shape import (
     share_text,
     transfers,
 )
+from kvctl.operate.look import look
 from kvctl.output import natural_key, show, suggest
 from kvctl.render.fields import Row, TableField, TableFields, toned
 from kvctl.render.shape import moved_keys_lines, plan_head, regroup_lines, staged_text
@@ -132,7 +133,7 @@ class PlanDetails(Struct, frozen=True):
 
 def fetch_details(client: Client) -> PlanDetails:
     """Fetch the plan and the reports of all nodes."""
-    report, plan = client.admin.status(), client.admin.plan()
+    report, plan = look(client), client.admin.plan()
     return PlanDetails(plan, cost(plan, report), report)
 
 
