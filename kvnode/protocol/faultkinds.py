@@ -404,7 +404,11 @@ _ROWS = (
         question="Shift the clock of {0} by {1}.",
         examples=("n3 5s", "n3 -- -5s"),
         cost=QuorumCost(QuorumLoss.COORDINATOR, from_amount=config.CLOCK_AHEAD_MAX_MS + 1),
-        explains=(("failed check", "clock skew"),),
+        explains=(
+            ("failed check", "clock skew"),
+            ("logged error", "clock_ahead"),
+            ("logged error", "clock_behind"),
+        ),
     ),
     FaultKind(
         name=LOSE_WRITES,

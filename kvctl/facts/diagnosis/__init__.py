@@ -6,6 +6,7 @@ machines.py  restarts, CPU limits, stalled processes, slow disks and filling dis
 links.py     slow and lossy links
 members.py   network partitions, and members that were down
 checks.py    full disks, full caches, and what else `kvctl check` would have reported
+errors.py    what the nodes have logged as an error
 load.py      overload, contended keys and background work
 clients.py   expensive clients, clients that get errors or are cut off, mass deletes and expiry
 growth.py    connections and queues that only grow, and refused connections

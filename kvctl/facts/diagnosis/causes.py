@@ -19,6 +19,7 @@ from kvctl.facts.advice import elsewhere
 from kvctl.facts.diagnosis import (
     checks,
     clients,
+    errors,
     growth,
     links,
     load,
@@ -78,6 +79,7 @@ RULES = (
     HistoryRule("full disk", checks.full_disks),
     HistoryRule("filling disk", machines.filling_disks),
     HistoryRule("full cache", checks.full_caches),
+    HistoryRule("logged error", errors.logged_errors),
     HistoryRule("failed check", checks.failed_checks, (*MACHINES, "full disk")),
     HistoryRule("connection limit", growth.connection_limits),
     HistoryRule("mass removal", clients.mass_removals),
