@@ -50,7 +50,7 @@ def test_writes_go_on_and_none_that_was_given_up_replaces_a_later_one(nodes, fau
                 writes(client, "given up")
                 assert eventually(lambda: writes(client, fault))  # noqa: B023
                 running.heal()
-                assert eventually(running.named_node) in set(running.nodes) - {named}
+                assert running.named_node() in set(running.nodes) - {named}
                 with redis.from_url(running.node(named).redis_url) as returned:
                     assert returned.get("k") == fault.encode()
 
