@@ -265,7 +265,9 @@ class Reader:
         self._ask(rid, quorum, tuple(o for o in owners if o not in local.peers.suspected))
         if not quorum.sloppy:
             return
-        known = {local.me, *(quorum.called or ()), *local.peers.out(EVENTUAL), *local.peers.sick}
+        # One that had nothing is asked again: a put leaves its hints for late owners at its deadline.
+        asked = (*(quorum.standing or ()), *(quorum.voted or ()))
+        known = {local.me, *asked, *local.peers.out(EVENTUAL), *local.peers.sick}
         for fallback in local.routes.fallbacks(local.routes.partition(quorum.key)):
             if owners and fallback not in known:
                 for owner in owners:

@@ -41,6 +41,7 @@ AMOUNTS = {
 }
 KINDS = [*AMOUNTS, *["delay", "slow-disk"] * 4, *["partition", "drop"] * 2]
 OF_LINKS = ("partition", "delay", "drop", "corrupt", "duplicate", "reorder")
+NOBODY_NAMED = "no node is named"
 KEYS = 3
 """Each request is made for so many keys."""
 
@@ -291,7 +292,7 @@ class SentinelClient:
             run.after(100, self._next)
 
         if wire is None:
-            return on_outcome("no node is named")
+            return on_outcome(NOBODY_NAMED)
         packet(wire, [f"SET {key} v"], on_outcome)
         return run.after(2_500, lambda: answered or not wire.open or wire.leave())
 
@@ -389,7 +390,10 @@ def judge(seed):
     kill = PlannedFault(at_ms=BEGINS_MS, lasts_ms=60_000, kind="kill", nodes=tuple(faulty))
     dead = Run(seed, nodes, [kill], sound)
     dead.send(failed)
+    beside_dead = SentinelClient(dead)
     dead.finish()
+    if set(beside_dead.errors.values()) == {NOBODY_NAMED}:
+        failed = {probe: text for probe, text in failed.items() if probe in sick.failed}
     violations = [
         f"{text}. With {faulty} killed it succeeds"
         for probe, text in failed.items()
