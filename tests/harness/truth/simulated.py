@@ -25,9 +25,10 @@ from kvnode.protocol.requests import Status
 from kvnode.protocol.ring import partition_of
 from kvnode.sim.cases.breaker import Breaker
 from kvnode.sim.cases.case import PlannedFault
+from kvnode.sim.judge.redis import NO_REPLY, ErrorReply
 from kvnode.sim.world.clock import START, derive, millis, tenths
 from tests.harness.sim.doors import started
-from tests.harness.sim.sickness import Sickness, native, redis
+from tests.harness.sim.sickness import Sickness, native
 from tests.harness.truth.requests import (
     FAILS,
     NO_CLAIM,
@@ -82,6 +83,19 @@ def struck_links(fault):
 def key_in(partition, prefix):
     keys = (f"{prefix}:{number}" for number in count())
     return next(key for key in keys if partition_of(key.encode(), PARTITIONS) == partition)
+
+
+def redis_set(key):
+    """A connection that is closed without a reply is a failure too."""
+
+    def send(run, via, then):
+        def on_reply(reply):
+            is_refused = reply is NO_REPLY or isinstance(reply, ErrorReply)
+            then(str(reply) if is_refused else None)
+
+        run.world.node(via).door.connect().send([(b"SET", key.encode(), b"v")], on_reply)
+
+    return send
 
 
 class Run:
@@ -143,7 +157,7 @@ class Run:
             "old strong": lambda key: native("get", key, mode="strong"),
         }
         if named and self.world.serves(named) and not self.world.node(named).paused:
-            requests["SET"] = lambda key: redis(f"SET {key} v")
+            requests["SET"] = redis_set
         errors = dict.fromkeys(product(requests, range(PARTITIONS)), "no answer")
         for kind, partition in errors:
             send = requests[kind](key_in(partition, kind))
