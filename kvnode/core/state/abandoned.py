@@ -36,8 +36,9 @@ SETTLING = ENDINGS - {COMMIT}
 class Serving(Protocol):
     """A task (`tasks/scheduler.py`)."""
 
-    serves: Callable[[], Requests]
-    """Tells the requests for which it writes."""
+    @property
+    def serves(self) -> Callable[[], Requests]:
+        """Tells the requests for which it writes."""
 
 
 class AbandonedWrites:
