@@ -14,7 +14,7 @@ from collections.abc import Iterable
 from kvctl.client.call import Call
 from kvctl.client.sickness import Sickness
 from kvnode.protocol.ranking import Ranking, outside_rack
-from kvnode.protocol.requests import Get, Put, Welcome, wants_local
+from kvnode.protocol.requests import Get, Put, Scan, Welcome, wants_local
 from kvnode.protocol.ring import Ring, hash_slot, shift_of
 from kvnode.protocol.transactions import Transact
 from kvnode.protocol.types import STRONG
@@ -190,7 +190,12 @@ class Routes:
         """
         ask = call.ask
         if not isinstance(ask, Get | Put | Transact):
-            return self._untried(self.members, call, now)
+            members = self._untried(self.members, call, now)
+            if self.sick and type(ask) is Scan:  # its node must itself reach owners of every key
+                members.sort(
+                    key=lambda each: (self.trouble(each), self.sickness.misses_several(each))
+                )
+            return members
         owners = self._untried(self.owners_for(ask), call, now)
         if ask.mode == STRONG:
             return self._alive(owners, now) or self._alive(

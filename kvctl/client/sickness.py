@@ -97,6 +97,11 @@ class Sickness:
         """Whether this node has reported a moment ago."""
         return now - self._asked_at(address) < RECENT_S
 
+    def misses_several(self, address: str) -> bool:
+        """Whether this node has named several members. Either they are sick, or its own links are bad."""
+        report = self._reports.get(address)
+        return report is not None and len(report.sick) > 1
+
     def is_outdated(self, address: str, now: float) -> bool:
         """Whether this node could give a report, and has not done so lately."""
         gives_reports = self.stale_at.get(address, self.others_stale_at) < inf
