@@ -219,7 +219,7 @@ def test_no_reader_of_the_terminal_outlives_the_console() -> None:
     """A terminal that is closed while the console quits sends SIGCONT, at which Textual reads again."""
     driver = SimpleNamespace(exit_event=threading.Event())
     before = signal.getsignal(signal.SIGCONT)
-    app = SimpleNamespace(_driver=driver, crash=None, return_code=0)
+    app = SimpleNamespace(_driver=driver, crash=None, return_code=0, uses_mouse=True)
     app.run = lambda **_: signal.signal(signal.SIGCONT, lambda *_: driver.exit_event.clear())
     assert run_console(app) == 0
     assert signal.getsignal(signal.SIGCONT) is before
