@@ -166,7 +166,7 @@ def test_what_is_dropped_is_lost_in_silence(client: Client) -> None:
     inflict(client, "drop", N1, N3, amount=1.0)
     key = key_of(client, N1, "drop")
 
-    assert client.put(key, b"v", w=2).acked >= 2
+    assert client.put(key, b"v", w=2, via=N1).acked >= 2
 
     assert count(client, N1, "fault_dropped") > 0
     nodefaults.heal(client, "", ANSWER_S)
