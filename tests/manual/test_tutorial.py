@@ -58,6 +58,7 @@ SHOWN = {
     "kvctl cluster join n6": "join +n6",
     "kvctl cluster plan": (
         r"1 in 6 copies moves, all to n6\n"
+        r"about \d+ of [\d,]+ keys \(\d+%\) get a new owner\n"
         r"128 replicas move, about .*B with keys and metadata, in about \d+s"
     ),
     "kvctl cluster commit": r"\n2 +\w{12} +\d+",

@@ -102,7 +102,7 @@ def test_a_member_of_another_protocol_is_named_in_the_log(prod: Nodes) -> None:
         greeting = encode_greeting(Greeting(1, kv.admin.ring().cluster_id, NODE, "n2", 1))
         old.connect(f"tcp://{prod.at['n1']}")
         old.send(next(encode_batches(greeting, [m.Beat(m.Alive(NodeId("n2"), 99, 1))])))
-        line = prod.logged("n1", "n2 knows member protocol 1, and this node knows 3 to 8")
+        line = prod.logged("n1", "n2 knows member protocol 1, and this node knows 3 to 9")
         assert line["level"] == "warning"
         assert PEER_RESTARTED(node="n2", incarnation=99).text not in prod.log("n1")
 
