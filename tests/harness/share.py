@@ -23,7 +23,7 @@ NOT_DRAWN = {
     "tests/live/test_crowds.py": "each case takes a minute",
     "test_the_seeds_of_the_day_break_no_promise": "the day decides its result, and not the commit",
     "test_tombstones_and_expired_values_leave_every_disk": "it waits for two minutes",
-    "test_a_story_keeps_its_claims[tour]": "it takes minutes",
+    "tests/live/test_demos.py": "most cases take a minute or more",
     "test_on_a_terminal_the_viewer_gets_the_controls": "it takes two minutes",
     "test_random_keys_do_not_end_the_console": "it takes minutes",
     "test_every_pair_of_features_that_can_meet": "it takes minutes",
