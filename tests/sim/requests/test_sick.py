@@ -325,10 +325,9 @@ def peak_rate(world, command):
 def test_load_moves_no_name_and_makes_no_peer_sick_for_long(seed, monkeypatch):
     """Up to twice the peak load goes through the named node, whether it answers or not.
 
-    A simulated byte costs a hundred real ones. So a turn and a batch take fewer, and last up to half a second.
+    A simulated byte costs a hundred real ones. So a turn takes fewer, and lasts up to about half a second.
     """
-    for limit in ("TURN_BYTES_MAX", "BATCHED_BYTES_MAX"):
-        monkeypatch.setattr(config, limit, getattr(config, limit) // 16)
+    monkeypatch.setattr(config, "TURN_BYTES_MAX", config.TURN_BYTES_MAX // 16)
     rng = derive(seed, "load")
     world = started(seed, nodes=rng.choice((3, 5, 5)), has_sentinel=lambda _: True)
     world.run(2_000)
