@@ -64,7 +64,7 @@ class Shortfall:
             self.is_sick = self._count(health.troubled_since(now - 2 * config.BEAT_MS)) > least
 
     def _count(self, troubled: Set[NodeId]) -> int:
-        """A node's acknowledgements wait for its own disk, whoever owns the key."""
+        """Some of a node's replies wait for its own disk, whoever owns the key."""
         local = self._local
         routes, out = local.routes, troubled | local.peers.suspected
         if local.me in out:

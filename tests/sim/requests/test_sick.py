@@ -9,6 +9,7 @@ from kvnode import config
 from kvnode.config import Settings
 from kvnode.protocol.messages import Failed, KeepHint, Written
 from kvnode.protocol.types import LOCAL
+from kvnode.sim.cases.limits import scaled_bounds
 from kvnode.sim.judge.redis import ErrorReply
 from kvnode.sim.workloads.sentinels import names_in
 from kvnode.sim.world.clock import derive, tenths
@@ -321,13 +322,14 @@ def peak_rate(world, command):
     return max(sum(done) - 32, 8)
 
 
-@pytest.mark.parametrize("seed", seeds("LOAD_SEEDS", "1..2"))
+@pytest.mark.parametrize("seed", sorted({*seeds("LOAD_SEEDS", "1..1"), 62}))
 def test_load_moves_no_name_and_makes_no_peer_sick_for_long(seed, monkeypatch):
     """Up to twice the peak load goes through the named node, whether it answers or not.
 
-    A simulated byte costs a hundred real ones. So a turn takes fewer, and lasts up to about half a second.
+    A simulated byte costs a hundred real ones, so the bounds of a turn's work shrink alike.
     """
-    monkeypatch.setattr(config, "TURN_BYTES_MAX", config.TURN_BYTES_MAX // 16)
+    for name, bound in scaled_bounds().items():
+        monkeypatch.setattr(config, name, bound)
     rng = derive(seed, "load")
     world = started(seed, nodes=rng.choice((3, 5, 5)), has_sentinel=lambda _: True)
     world.run(2_000)
