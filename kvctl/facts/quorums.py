@@ -136,6 +136,11 @@ class Quorums(Struct, frozen=True):
         return f"quorum and strong writes fail there; reads work{some}; {puts}"
 
     @property
+    def named_hangs(self) -> bool:
+        """Whether the named node's disk hangs. It serves only what the other owners can commit alone."""
+        return any(disk.hangs and disk.node == self.named for disk in self.sickness.disks)
+
+    @property
     def doubts(self) -> list[str]:
         """Why requests may fail in partitions that have a quorum, for people."""
         doubts = []
@@ -143,6 +148,10 @@ class Quorums(Struct, frozen=True):
             doubts.append(
                 f"clients of the named node {show(self.named)} get no quorum in "
                 f"{len(self.lost_to_named)} partitions"
+            )
+        if self.named_hangs:
+            doubts.append(
+                f"requests through the named node {show(self.named)} may time out, as its disk hangs"
             )
         if self.unreliable:
             doubts.append(
@@ -279,7 +288,7 @@ def _with_costs(ring: Ring, groups: Sequence[Reach], quorums: Quorums) -> Quorum
     prompt = quorums_among(ring, groups, obstacles_of(ring, quorums.sickness, also_slow=True))
     coordinators = _coordinators(groups, obstacles)
     answering = {node for group in groups for node in set_bits(group.nodes)}
-    named = None if quorums.split else _indexes(ring).get(quorums.named)
+    named = None if quorums.split or quorums.named_hangs else _indexes(ring).get(quorums.named)
     by_owners: defaultdict[tuple[int, ...], set[int]] = defaultdict(set)
     for partition, owners in enumerate(ring.owners):
         by_owners[owners].add(partition)
@@ -405,7 +414,7 @@ def quorums_among(
 
 
 def _coordinators(groups: Sequence[Reach], obstacles: Obstacles) -> dict[int, _Coordinator]:
-    """A node whose disk hangs is none, because its acknowledgements wait for that disk."""
+    """A node whose disk hangs is none: clients pass it by, and some of its replies wait for that disk."""
     found = {}
     for side, group in enumerate(groups):
         for node in set_bits(group.nodes & ~obstacles.hanging):

@@ -182,8 +182,10 @@ def claim_of(cluster, quorums, kind, partition):
         return NO_CLAIM
     if is_lost:
         return WORKS if kind not in PUTS and partition in quorums.readable else FAILS
-    if kind == "SET" and (quorums.split or partition in quorums.lost_to_named):
-        return NO_CLAIM if quorums.split else FAILS
+    if kind == "SET" and (quorums.split or quorums.named_hangs):
+        return NO_CLAIM
+    if kind == "SET" and partition in quorums.lost_to_named:
+        return FAILS
     return NO_CLAIM if partition in quorums.unreliable else WORKS
 
 

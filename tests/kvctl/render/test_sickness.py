@@ -100,6 +100,13 @@ def test_the_clients_of_the_named_node_have_their_own_verdict():
     assert "the named node n1 get no quorum in 16" in rule(told, "r and w available").detail
 
 
+def test_a_named_node_whose_disk_hangs_is_unreliable_and_loses_no_partition():
+    doors = {"doors": (DoorView("sentinel", "host:1", 0, 0, 0.0, "n1"),)}
+    told = three(n1=doors | {"commit_wait_ms": 5_000}, n2=doors, n3=doors)
+    assert not of_cluster(told).lost_to_named
+    assert "through the named node n1 may time out" in rule(told, "r and w available").detail
+
+
 def test_a_node_counts_for_its_metrics_what_its_own_clients_meet():
     first = three(CUT).reports[0]
     assert (unheard_peers(first), without_quorum(ring3(), first)) == ([N2], 0)
