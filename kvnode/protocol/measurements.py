@@ -127,6 +127,9 @@ class ClientFigures(Struct, frozen=True, array_like=True):
     """Its subscribers that were disconnected because they read too slowly."""
     causes: dict[str, int] = {}
     """The error replies to a native client by their cause: `pair_too_large`."""
+    work_by_command: dict[str, float] = {}
+    """The parts of `work_ms`, by the names of `commands`. Different commands that travel together
+    are `pipeline` or `exec`. Nodes before 0.9.0 leave it empty."""
 
     @property
     def requests(self) -> int:

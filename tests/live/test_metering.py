@@ -9,6 +9,7 @@ import pytest
 import redis
 
 from kvctl.facts.diagnosis.audit import CARRIED_OUT
+from kvctl.facts.diagnosis.timeline import added
 from kvctl.testing import cluster
 from kvnode import config
 from kvnode.protocol.events import type_of
@@ -47,6 +48,24 @@ def test_lua_is_work_and_waiting_is_not(running, door):
         return 1_000 * sum(each.work_ms for each in own)
 
     assert eventually(lambda: work_us() >= stats["cmdstat_eval"]["usec"], 60)
+
+
+def test_the_work_of_a_client_is_counted_by_command(running):
+    with redis.from_url(running.redis_url, client_name="cron", socket_timeout=60) as server:
+        for batch in range(20):
+            server.mset({f"{batch}:{number}": 1 for number in range(10)})
+        for _ in range(15):
+            server.keys("*none")
+    client = running.client(timeout=30)
+
+    def added_up(field):
+        samples = client.admin.history(0, timeout=30).nodes["n1"].samples
+        own = [each for sample in samples for each in sample.clients if each.client.name == b"cron"]
+        return added(getattr(each, field) for each in own)
+
+    assert eventually(lambda: added_up("commands")["keys"] == 15, 60)
+    assert added_up("commands").most_common(1)[0][0] == "mset"
+    assert added_up("work_by_command").most_common(1)[0][0] == "keys"
 
 
 def test_a_script_that_is_stopped_is_charged(door):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
+from operator import itemgetter
 
 from kvctl.facts.diagnosis.audit import preceding_commands
 from kvctl.facts.diagnosis.timeline import Episode, Hit, Incident, Timeline, added, typical
@@ -32,6 +33,7 @@ COSTLY_ROWS_PER_S = 2_000
 SLOW_MS_PER_S = 250
 SLOW_COMMAND_MS = 20
 SLOW_FACTOR = 5
+SCANS = ("keys", "scan", "dbsize", "Scan", "Query")
 
 ERRORS_MIN = 20
 ERRORS_SHARE = 0.05
@@ -122,14 +124,14 @@ def _expensive(
         work_ms = sum(map(cost_ms, own))
         rows = sum(each.rows for each in own)
         all_ms = sum(cost_ms(each) for sample in episode.samples for each in sample.clients)
-        slowest = Counter(
-            sample.slowest.command
-            for sample in episode.samples
-            if sample.slowest and sample.slowest.client == label
-        )
         if not commands:
             continue
-        command = show(slowest.most_common(1)[0][0] if slowest else commands.most_common(1)[0][0])
+        command, command_ms = _costliest(label, episode.samples)
+        if command_ms and commands[command]:
+            each_ms = command_ms / commands[command]
+        else:
+            each_ms = work_ms / commands.total()
+        command = show(command if label.protocol == "dynamodb" else command.upper())
         share = f"it caused {percent(work_ms / all_ms)} of the clients' {cost} on {listed(episode.nodes)}"
         work = (
             f"it sent {ranked(commands)}; that scanned {tally(rows, 'row')} "
@@ -140,11 +142,33 @@ def _expensive(
             episode=episode,
             subjects=(client_name(label),),
             sentence=f"{client_text(label)} {episode.tense('sends', 'sent')} expensive commands, "
-            f"above all {command}: {duration(work_ms / commands.total())} of {cost} each",
+            f"above all {command}: {duration(each_ms)} of {cost} each",
             evidence=(Evidence(share, f"its {cost}", "ms/s", plot), Evidence(work)),
             next=f"make it send {command} less often, or for less data; kvctl activity shows the slow log",
             independent=rows >= COSTLY_ROWS_PER_S * episode.length_ms / 1_000,
         )
+
+
+def _costliest(label: ClientLabel, samples: list[NodeSample]) -> tuple[str, float]:
+    """The command that caused most of a client's work, and that work.
+
+    Nodes before 0.9.0 do not count work by command. Then it is a guess, and the work is 0.
+    """
+    own = _figures(label, samples)
+    commands = added(figures.commands for figures in own)
+    scan = max((name for name in SCANS if name in commands), key=commands.__getitem__, default="")
+    work_ms: defaultdict[str, float] = defaultdict(float)
+    for figures in own:
+        for command, amount in figures.work_by_command.items():
+            is_in_pipeline = command == "scan" and command not in commands
+            work_ms[scan if scan and is_in_pipeline else command] += amount
+    if all(figures.work_by_command for figures in own if figures.commands):
+        return max(work_ms.items(), key=itemgetter(1))
+    scans_ms = sum(figures.rows for figures in own) * config.ROW_WORK_US / 1_000
+    if scan and 2 * scans_ms >= sum(map(_work_ms, own)):
+        return scan, 0
+    slowest = Counter(s.slowest.command for s in samples if s.slowest and s.slowest.client == label)
+    return (slowest or commands).most_common(1)[0][0], 0
 
 
 def _work_ms(figures: ClientFigures) -> float:

@@ -90,7 +90,8 @@ class ClientUsage:
         self.reply_bytes = 0
         self.rows = 0
         self.took_ms = 0.0
-        self.work_us = 0
+        self.work_us: defaultdict[bytes, int] = defaultdict(int)
+        """By the name of the command, in any case."""
         self.connections = 0
         self.cut_off = 0
 

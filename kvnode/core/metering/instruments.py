@@ -83,7 +83,7 @@ class Instruments:
     def on_request(self, record: RequestRecord) -> None:
         """A metered request is answered."""
 
-    def on_items(self, client: Address, rows: int = 0, deletes: int = 0) -> None:
+    def on_items(self, client: Address, operation: str, rows: int = 0, deletes: int = 0) -> None:
         """A service has scanned or deleted items for a client."""
 
     def on_conflict(self, key: bytes, *, aborted: bool = False) -> None:

@@ -199,7 +199,8 @@ class Queries:
     def _reply(self, call: Invocation, page: ResultPage) -> object:
         arrived = call.deadline - config.TABLE_REQUEST_MS
         self._local.latency.record(int((self._local.now - arrived) * 1000))
-        self._local.activity.instruments.on_items(call.client, rows=page.scanned)
+        instruments = self._local.activity.instruments
+        instruments.on_items(call.client, call.request.operation, rows=page.scanned)
         return page.reply()
 
     def _open(self, page: ResultPage) -> Coroutine[bytes]:

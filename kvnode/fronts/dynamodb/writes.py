@@ -293,7 +293,7 @@ class ItemWriter:
         activity = self._local.activity
         activity.accessed(call.request, write.key, writes=True)
         if write.kind == c.DELETE:
-            activity.instruments.on_items(call.client, deletes=1)
+            activity.instruments.on_items(call.client, call.request.operation, deletes=1)
 
     def _single(self, call: Invocation, planned: PlannedWrite) -> Coroutine[WriteResult]:
         self._count(call, planned[1])

@@ -126,11 +126,11 @@ class Recorder(Instruments):
         if record.client.protocol == "redis":
             charge_commands(self._local.requests.doors["redis"], record)
 
-    def on_items(self, client: Address, rows: int = 0, deletes: int = 0) -> None:
+    def on_items(self, client: Address, operation: str, rows: int = 0, deletes: int = 0) -> None:
         """Count them for their client."""
         usage = self._traffic.usage_of(self._local.activity.directory.identify(client, 0)[0])
         usage.rows += rows
-        usage.work_us += rows * config.ROW_WORK_US
+        usage.work_us[operation.encode()] += rows * config.ROW_WORK_US
         usage.deletes += deletes
 
     def on_conflict(self, key: bytes, *, aborted: bool = False) -> None:

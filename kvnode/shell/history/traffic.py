@@ -66,12 +66,15 @@ class TrafficMeter:
         took_ms = record.took_ms * weight
         usage = self.usage_of(record.client)
         usage.took_ms += took_ms
-        usage.work_us += record.work_us * weight
         usage.rows += record.rows * weight
         if record.client.protocol == "native" and type(record.request) in NATIVE_NAMES:
-            usage.commands[NATIVE_NAMES[type(record.request)]] += weight
+            name = NATIVE_NAMES[type(record.request)]
+            usage.commands[name] += weight
+            usage.work_us[name.encode()] += record.work_us * weight
             usage.deletes += _deletes(record.request) * weight
             usage.reply_bytes += record.reply_bytes * weight
+        else:
+            usage.work_us[record.command or record.function] += record.work_us * weight
         key = self._keys.get(record.key)
         if key is None:
             if not record.key or len(self._keys) >= config.METERED_MAX:
@@ -108,6 +111,7 @@ class TrafficMeter:
                 connections=usage.connections,
                 cut_off=usage.cut_off,
                 causes=dict(usage.causes),
+                work_by_command=_work_by_command(label, usage),
             )
             for label, usage in self._clients.items()
         ]
@@ -156,7 +160,15 @@ def _deletes(request: object) -> int:
 
 
 def _work_us(usage: ClientUsage) -> int:
-    return usage.work_us + sum(usage.commands.values()) * config.COMMAND_WORK_US
+    return sum(usage.work_us.values()) + sum(usage.commands.values()) * config.COMMAND_WORK_US
+
+
+def _work_by_command(client: ClientLabel, usage: ClientUsage) -> dict[str, float]:
+    work_us = Counter({name: n * config.COMMAND_WORK_US for name, n in usage.commands.items()})
+    for command, amount in usage.work_us.items():
+        name = command.decode(errors="replace")
+        work_us[name if client.protocol == "dynamodb" else name.lower()] += amount
+    return {name: rounded_ms(amount / 1000) for name, amount in work_us.items() if amount}
 
 
 def charge_commands(port: PortCounts, record: RequestRecord) -> None:

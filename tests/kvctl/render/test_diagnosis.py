@@ -468,6 +468,20 @@ def test_nodes_that_measure_no_work_have_their_expensive_clients_named_by_time()
     assert named(notes(history(clients=(web, scripts), **SLOW_DISK))) == [("slow disk", "n3")]
 
 
+@pytest.mark.parametrize(
+    ("figures", "said"),
+    [
+        ({"rows": 7_000, "work_by_command": {"mset": 20, "keys": 140}}, "KEYS: 140 ms of work"),
+        ({"rows": 4_000, "work_by_command": {"mset": 100, "keys": 60}}, "MSET: 2"),
+        ({"rows": 7_000, "work_by_command": {"mset": 20, "scan": 140}}, "KEYS: 140 ms of work"),
+        ({"rows": 7_000}, "KEYS: "),
+    ],
+)
+def test_the_command_that_cost_the_most_is_named(figures, said):
+    (found,) = notes(history(**with_cron({"mset": 50, "keys": 1}, work_ms=160, **figures)))
+    assert f"above all {said}" in found.detail and f"send {said[:4]} less often" in found.next
+
+
 def test_a_client_that_only_waits_is_not_expensive():
     waiting = ClientFigures(WEB.client, {"eval": 4}, took_ms=1_900, work_ms=1)
     working = ClientFigures(CRON, {"eval": 4}, took_ms=1_900, work_ms=1_800)
