@@ -10,6 +10,8 @@ evidence.py      the measurements that a finding rests on
 advice.py        what to do next where kvctl did not start the nodes
 unsupported.py   the note about unsupported Redis commands
 orders.py        the standing orders, and the limits that hold work back; `ordernotes.py` has their notes
+staged.py        the note about changes that were staged and forgotten
+directories.py   the nodes that were started on another node's data directory
 thresholds.py    from where on a figure deserves a warning; the console uses them, too
 conditions.py    the conditions of `kvctl wait`
 shape.py         members, moves and how far they are; what a plan costs

@@ -18,6 +18,7 @@ from kvctl.facts.annotations import entries_of, under_maintenance
 from kvctl.facts.conditions import ring_ready
 from kvctl.facts.damage import WAY_OUT, damage_text, needs_operator
 from kvctl.facts.differences import known
+from kvctl.facts.directories import OWN_DIRECTORY, directory_owners, swaps
 from kvctl.facts.evidence import Evidence
 from kvctl.facts.health import (
     DOWN,
@@ -171,9 +172,12 @@ def findings(
     )
     found = [*(rule(cluster) for rule in rules), *_racks(cluster)]
     found += [*_wal(cluster), *_copies(cluster), *_maintenance(cluster), *_sentinels(cluster)]
+    futile = {suggest("kvctl node start {}", node) for node in directory_owners(ended)}
     advised = []
     for finding in found:
         advice = "" if finding.state == OK else finding.next or HELP[finding.rule]
+        if advice in futile:
+            advice = OWN_DIRECTORY
         if not local:
             advice = (
                 "kvctl node ls --matrix"
@@ -230,6 +234,7 @@ def _members(cluster: ClusterReport, ended: Mapping[str, str]) -> Finding:
     ]
     quiet = silent(cluster)
     odd += [f"{node} did not answer" for node in quiet if node not in by_state.get(DOWN, ())]
+    odd += swaps(directory_owners(ended))
     odd += [f"{node}: {why}" for node, why in ended.items() if node in quiet]
     if odd:
         ready = suggest("kvctl node start {}", quiet[0]) if quiet else "kvctl node ls --matrix"

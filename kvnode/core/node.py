@@ -652,6 +652,7 @@ class Node:
             disk_id=self._local.disk_id,
             peers=self.membership.views(),
             commit_wait_ms=int(self.membership.health.disk_ms),
+            staged=self.shaping.staging.views(),
             hints=self.hints.views(),
             needs_repair=len(self.differing),
             differences=self.differing.views(len(owned) or config.DIFFERENCES_TOLD),

@@ -276,6 +276,16 @@ class Stranger(Struct, frozen=True, array_like=True, gc=False):
         return f"the wrong node answers at {self.address}, the address of {self.node}: {self.who}"
 
 
+class StagedView(Struct, frozen=True, array_like=True, gc=False):
+    """A change that is staged, and not committed."""
+
+    change: Text
+    """As it is typed: `join`, `force-remove`, `regroup`."""
+    node: Text
+    """Empty for a regrouping."""
+    age_ms: int
+
+
 class Setting(Struct, frozen=True, array_like=True, gc=False):
     """A flag or a setting that a node runs with."""
 
@@ -388,6 +398,7 @@ class NodeReport(Struct, frozen=True, array_like=True, gc=False):
     """The cause of `problem`, if the node refuses clients (`causes.py`)."""
     commit_wait_ms: int = 0
     """How long its oldest commit has waited for the disk, or the one that has just ended; 0 if they are quick."""
+    staged: tuple[StagedView, ...] = ()
 
     def __post_init__(self) -> None:
         if self.problem and not self.cause:

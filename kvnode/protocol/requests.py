@@ -332,6 +332,11 @@ class ChangeKind(IntEnum):
     FORCE_REMOVE = 3
     """It is lost, and a majority with it: a new branch begins without it."""
 
+    @property
+    def word(self) -> str:
+        """As an operator types it."""
+        return self.name.lower().replace("_", "-")
+
 
 class Change(Struct, frozen=True, array_like=True, gc=False):
     """One staged change."""

@@ -132,7 +132,7 @@ class DestructiveCommands:
 
     def _describe_commit(self, _: m.CommitPlan) -> str:
         removals = [
-            f"{change.kind.name.lower().replace('_', '-')} {change.node}"
+            f"{change.kind.word} {change.node}"
             for change in self._node.shaping.staging.changes()
             if change.kind in (m.ChangeKind.REPLACE, m.ChangeKind.FORCE_REMOVE)
         ]

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from kvctl.facts.directories import directory_owners
 from kvnode.config import Settings
 from kvnode.core.values.damage import LOST_LEAVES
 from kvnode.core.values.store import Unreadable
@@ -356,8 +357,9 @@ def test_another_nodes_directory_is_refused(tmp_path: Path) -> None:
     with opening(tmp_path / "d", node="n1"):
         pass
 
-    with pytest.raises(StoreFailed, match="belongs to node n1, not n2"):
+    with pytest.raises(StoreFailed, match="belongs to node n1, not n2") as refusal:
         opened(tmp_path / "d", node="n2")
+    assert directory_owners({"n2": str(refusal.value)}) == {"n2": "n1"}
     with opening(tmp_path / "d", node="n1") as engine:
         assert engine.identity.boot == 2  # the refusal began no boot
 

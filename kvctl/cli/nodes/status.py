@@ -86,6 +86,7 @@ def _findings(
     from kvctl.facts.health import silent
     from kvctl.facts.ordernotes import order_notes
     from kvctl.facts.rules import findings
+    from kvctl.facts.staged import staged_notes
     from kvctl.facts.unsupported import unsupported_notes
     from kvctl.operate.diagnose import diagnose, label_present
     from kvctl.operate.modes import check_modes
@@ -106,6 +107,7 @@ def _findings(
     if until_ms is None:
         diagnosis.notes.extend(unsupported_notes(filter(None, cluster.reports)))
         diagnosis.notes.extend(port_notes(cluster))
+        diagnosis.notes.extend(staged_notes(cluster))
         diagnosis.notes.extend(order_notes(cluster))
     return found, diagnosis
 

@@ -20,10 +20,11 @@ from kvnode import config
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.local import Local
 from kvnode.protocol import events
+from kvnode.protocol.reports import StagedView
 from kvnode.protocol.requests import PLACEMENT_PROTOCOL, Change, ChangeKind
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.topology import Staged, StagedRegroup, StagedTold
-from kvnode.protocol.types import NO_BALLOT, NodeId
+from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, time_to_wall
 
 STAGED = "staged"
 """Fact: the set."""
@@ -87,6 +88,21 @@ class Staging:
         ring = self._local.routes.ring
         live = (entry.change for _, entry in sorted(self._entries.items()))
         return tuple(change for change in live if change is not None and meaningful(ring, change))
+
+    def views(self) -> tuple[StagedView, ...]:
+        """All that is staged, for this node's report."""
+        staged: list[tuple[str, str, Ballot]] = [
+            (change.kind.word, change.node, self._entries[change.node].stamp)
+            for change in self.changes()
+        ]
+        regroup = self._regroup.entry
+        if regroup is not None and (regroup.wanted or self.keeps_groups() is not None):
+            staged.append(("regroup", "", regroup.stamp))
+        wall = self._local.cluster_wall
+        return tuple(
+            StagedView(word, node, max(0, wall - time_to_wall(stamp.time)))
+            for word, node, stamp in staged
+        )
 
     def regroups(self) -> bool:
         """Whether a regrouping is staged."""
