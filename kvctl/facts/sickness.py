@@ -5,7 +5,7 @@ that, so a node that was paused, restarted or busy makes no link look bad. Never
 injected faults, or says what the trouble costs: `quorums.py` does.
 
     a link                                          a disk                               counts for quorums
-    dead, or a round trip misses the deadline       a commit misses the deadline         no
+    dead, or a round trip misses the deadline       a commit takes 1.5 deadlines         no
     a round trip takes 500 ms, or it is lossy       a commit takes half the deadline     yes, but requests may fail
 """
 
@@ -20,7 +20,7 @@ from msgspec import Struct
 
 from kvctl.output import Object, natural_key, natural_list, show
 from kvnode.config import SICK_MS
-from kvnode.protocol.checks import deadline_ms, link_wait_ms, silence_ms
+from kvnode.protocol.checks import deadline_ms, disk_hangs, link_wait_ms, silence_ms
 from kvnode.protocol.reports import LinkView, NodeReport
 
 DEAD, SLOW, LOSSY = "dead", "slow", "lossy"
@@ -65,7 +65,7 @@ class SlowDisk(Struct, frozen=True):
     node: str
     wait_ms: int
     hangs: bool
-    """Whether a commit misses a request's deadline."""
+    """Whether most writes miss their deadline there."""
 
     @property
     def headline(self) -> str:
@@ -195,9 +195,9 @@ def sickness_of(reports: Sequence[NodeReport | None]) -> ClusterSickness:
     """Find the bad links and slow disks in the reports of a cluster."""
     answering = sorted(filter(None, reports), key=lambda report: natural_key(report.id))
     disks = tuple(
-        SlowDisk(report.id, report.commit_wait_ms, report.commit_wait_ms >= deadline_ms(report))
+        SlowDisk(report.id, wait_ms, disk_hangs(wait_ms, deadline_ms(report)))
         for report in answering
-        if report.commit_wait_ms and 2 * report.commit_wait_ms >= deadline_ms(report)
+        if (wait_ms := report.commit_wait_ms) and 2 * wait_ms >= deadline_ms(report)
     )
     return ClusterSickness(tuple(_bad_links(answering)), disks)
 

@@ -59,6 +59,14 @@ def unheard_peers(report: NodeReport) -> list[NodeId]:
     ]
 
 
+def disk_hangs(wait_ms: int, limit_ms: int) -> bool:
+    """Whether most writes miss their deadline on a disk whose oldest commit has waited so long.
+
+    That commit has also waited for those ahead of it, so many writes are quicker.
+    """
+    return 2 * wait_ms >= 3 * limit_ms
+
+
 def without_quorum(ring: Ring, report: NodeReport) -> int:
     """How many partitions have no quorum for the clients of one node.
 
@@ -67,8 +75,8 @@ def without_quorum(ring: Ring, report: NodeReport) -> int:
     limit_ms = deadline_ms(report)
     links = {peer.node: peer.link for peer in report.peers if peer.link is not None}
     out = {peer.node for peer in report.peers if peer.state == "down"}
-    out |= {node for node, link in links.items() if link.disk_ms >= limit_ms}
-    if report.commit_wait_ms >= limit_ms:
+    out |= {node for node, link in links.items() if disk_hangs(link.disk_ms, limit_ms)}
+    if disk_hangs(report.commit_wait_ms, limit_ms):
         out.add(report.id)
     cut_off = {node for node, link in links.items() if link_wait_ms(link) >= limit_ms}
     lost = 0

@@ -66,13 +66,19 @@ def test_what_only_one_end_has_measured_is_no_bad_link():
 
 
 def test_two_disks_that_hang_cost_writes_and_no_reads():
-    told = three(n1={"commit_wait_ms": 8_000}, n2={"commit_wait_ms": 2_000})
+    told = three(n1={"commit_wait_ms": 8_000}, n2={"commit_wait_ms": 3_000})
     line = rule(told, "r and w available")
     assert line.state == FAIL
     assert "the disk of n1 hangs; the disk of n2 hangs" in line.detail
     assert "reads work; nothing can be written" in line.detail
     assert stop_problem(told, ["n1"]) == "", "a sick node can be restarted"
     assert "n1 waits for its disk" in stop_problem(told, ["n3"])
+
+
+def test_a_disk_whose_oldest_commit_just_misses_the_deadline_is_slow():
+    told = three(n1={"commit_wait_ms": 2_300}, n2={"commit_wait_ms": 2_300})
+    assert of_cluster(told).lost == 0
+    assert "requests may time out in 16" in rule(told, "r and w available").detail
 
 
 def test_a_disk_hangs_by_the_deadline_of_its_node():
