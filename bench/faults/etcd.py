@@ -1,4 +1,4 @@
-"""Three members of etcd, with the faults of the benchmark.
+"""Members of etcd, with the faults of the benchmark.
 
 A member sends its messages on the streams that its peers have opened. So each has a proxy before its peer
 port, which can delay what it sends.
@@ -8,15 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
-import signal
 import subprocess
 import urllib.request
 from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 
-from bench.faults.workloads import DISK_MS, NETWORK_MS
+from bench.faults.kinds import Fault, late_syncs, paused
 from bench.systems import awaited
 from tools.live.procs import free_ports
 
@@ -24,13 +22,13 @@ from tools.live.procs import free_ports
 class EtcdCluster:
     """Its processes end with the stack."""
 
-    def __init__(self, home: Path, stack: ExitStack) -> None:
+    def __init__(self, home: Path, stack: ExitStack, size: int) -> None:
         self._home = home
         self._stack = stack
-        ports = free_ports(9)
-        self.ports, self._peers, self._proxies = ports[:3], ports[3:6], ports[6:]
+        ports = free_ports(3 * size)
+        self.ports, self._peers, self._proxies = ports[::3], ports[1::3], ports[2::3]
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
-        self._late: int | None = None
+        self._late_ms: dict[int, int] = {}
 
     async def start(self) -> list[int]:
         """Start all members. Returns their numbers, the leader's first."""
@@ -38,8 +36,9 @@ class EtcdCluster:
             proxy = await asyncio.start_server(partial(self._proxy, member), "127.0.0.1", port)
             self._stack.callback(proxy.close)
             self._launch(member)
-        await asyncio.to_thread(awaited, "etcd", lambda: sum(map(self._leads, range(3))) == 1)
-        return sorted(range(3), key=self._leads, reverse=True)
+        members = range(len(self.ports))
+        await asyncio.to_thread(awaited, "etcd", lambda: sum(map(self._leads, members)) == 1)
+        return sorted(members, key=self._leads, reverse=True)
 
     def _leads(self, member: int) -> bool:
         url = f"http://127.0.0.1:{self.ports[member]}/v3/maintenance/status"
@@ -76,37 +75,36 @@ class EtcdCluster:
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, sender: int
     ) -> None:
         loop, due = asyncio.get_running_loop(), 0.0
+
+        def deliver(data: bytes) -> None:
+            if not writer.is_closing():
+                writer.write(data)
+
         with suppress(OSError):
             while data := await reader.read(1 << 16):
-                delay_s = NETWORK_MS / 1000 if sender == self._late else 0
+                delay_s = self._late_ms.get(sender, 0) / 1000
                 due = max(due + 1e-6, loop.time() + delay_s)
-                loop.call_at(due, writer.write, data)
+                loop.call_at(due, deliver, data)
         await asyncio.sleep(due + 1e-3 - loop.time())
         writer.close()
 
-    async def strike(self, member: int, fault: str, seconds: float) -> None:
+    async def strike(self, member: int, fault: Fault) -> None:
         """Let a member have a fault, and mend it."""
         process = self._processes[member]
-        if fault == "restarted":
+        if fault.kind == "restarted":
             process.terminate()
             await asyncio.to_thread(process.wait)
-            return self._launch(member)
+            self._launch(member)
+            return
         with ExitStack() as mending:
-            if fault == "killed":
+            if fault.kind == "killed":
                 process.kill()
                 mending.callback(self._launch, member)
-            elif fault == "paused":
-                os.kill(process.pid, signal.SIGSTOP)
-                mending.callback(os.kill, process.pid, signal.SIGCONT)
-            elif fault.startswith("network"):
-                self._late = member
+            elif fault.kind == "paused":
+                mending.enter_context(paused(process.pid))
+            elif fault.kind == "network":
+                self._late_ms[member] = fault.delay_ms
+                mending.callback(self._late_ms.pop, member)
             else:
-                delay = f"--inject=fdatasync,fsync:delay_exit={DISK_MS}ms"
-                tracer = self._run(
-                    "strace", "-f", "--trace=fdatasync,fsync", delay, f"-p{process.pid}"
-                )
-                mending.callback(tracer.terminate)
-            await asyncio.sleep(seconds)
-            assert not fault.startswith("disk") or tracer.poll() is None, "strace could not attach"
-        self._late = None
-        return None
+                mending.enter_context(late_syncs(process.pid, fault.delay_ms))
+            await asyncio.sleep(fault.seconds)

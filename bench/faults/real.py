@@ -1,9 +1,9 @@
 """Clients at a healthy node of a real cluster while another node has a fault, and the same with etcd.
 
-    python -m bench faults [--source CHECKOUT] [--no-etcd]
+    python -m bench faults [--source CHECKOUT] [--no-etcd] [--only KIND]
 
-It needs etcd, and strace to delay etcd's syncs. `--source` measures the nodes of another checkout, through
-their ports alone.
+It needs etcd, and strace to delay syncs. `--source` measures the nodes of another checkout, through
+their ports alone. With any of these flags, the result is only printed.
 """
 
 from __future__ import annotations
@@ -16,31 +16,45 @@ import signal
 import sys
 import tempfile
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
 from bench.faults import workloads
 from bench.faults.etcd import EtcdCluster
-from bench.faults.workloads import AT_PORTS, FAULTS, KEYS, MODES, Waits, Workload
+from bench.faults.kinds import FAULTS, SHORT_S, SICK_S, SICKNESSES, Fault, late_syncs, paused
+from bench.faults.workloads import AT_PORTS, KEYS, MODES, Waits, Workload
 from bench.page import publish, table
 from bench.systems import kvnode
 from kvctl import AsyncClient, KvError
 from kvctl.local.spec import DOOR_PORTS
 
-RATE, WARM_S, FAULT_S, AFTER_S = 120, 3, 5, 3
+RATE, WARM_S, AFTER_S = 120, 3, 3
 PATIENCE_S = 10
 METHOD = f"""\
-Clients send {RATE} requests a second to a healthy server, while another one has a fault of {FAULT_S} s and
-recovers. In the row "restarted", that server is stopped cleanly and started again at once.
-A cell is the longest wait in ms, with the number of failed requests if there were any. kvnode gets a mix of the
-requests in the next section's tables by client, without their last four rows. etcd has three members and gets puts
-and linearizable reads through a follower's JSON gateway. Its columns say which member has the fault.
-Only the Python client retries, and it may also send to the faulty node. Servers and clients share the machine."""
+Clients send {RATE} requests a second to a healthy server, while another one has a fault of {SHORT_S} s and
+recovers. The two sicknesses, a network that is seconds late and a disk that hangs, last for {SICK_S} s.
+In the row "restarted", the server is stopped cleanly and started again at once.
+A cell is the longest wait in ms, with the number of failed requests if there were any.
+A request also fails after {PATIENCE_S} s without a reply. kvnode gets a mix of the requests in
+[the tables by client](#each-kind-of-client-on-a-virtual-clock), without their last four rows.
+etcd has three members and gets puts and linearizable reads through a follower's JSON gateway.
+Its columns say which member has the fault.
+Only the Python client retries, and it may also send to the faulty node. Servers and clients share the machine.
+
+Both stores get the same signals, and strace delays the syncs of both. The means differ for the network:
+a proxy delays what an etcd member sends to its peers, and a kvnode delays its own messages to peers,
+by `kvctl fault delay`."""
+TWO_SICK = """\
+In the next table, two of five servers are sick at once. The Python client sends puts and gets to kvnode,
+half of them in each mode. A `strong` key whose three owners include both sick nodes has no quorum,
+whereas etcd keeps every key on all five members."""
 
 Client = Callable[[int], Awaitable[str]]
 """Sends its request with this number. Returns the failure; nothing for a success."""
+Strike = Callable[[], Awaitable[None]]
+"""Lets one server have a fault, and mends it."""
 Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
@@ -89,9 +103,12 @@ async def python_client(kv: AsyncClient, mode: str, number: int) -> str:
     return ""
 
 
-async def under_load(clients: list[Client], fault: Callable[[], Awaitable[None]]) -> Waits:
-    """Let the clients take turns at a fixed rate, before, during and after a fault."""
-    waits, began = Waits(), time.monotonic()
+async def under_load(clients: list[Client], faults: Sequence[Strike]) -> list[Waits]:
+    """Let the clients take turns at a fixed rate, before, during and after faults.
+
+    Returns the waits of each client.
+    """
+    waits, began = [Waits() for _ in clients], time.monotonic()
 
     async def send(turn: int) -> None:
         number, place = divmod(turn, len(clients))
@@ -100,11 +117,11 @@ async def under_load(clients: list[Client], fault: Callable[[], Awaitable[None]]
         except (KvError, OSError) as error:
             failure = repr(error)
         if turn >= WARM_S * RATE:
-            waits.note((time.monotonic() - began - turn / RATE) * 1000, failure)
+            waits[place].note((time.monotonic() - began - turn / RATE) * 1000, failure)
 
     async def strike() -> None:
         await asyncio.sleep(WARM_S)
-        await fault()
+        await asyncio.gather(*(fault() for fault in faults))
         await asyncio.sleep(AFTER_S)
 
     async with asyncio.TaskGroup() as tasks:
@@ -113,12 +130,19 @@ async def under_load(clients: list[Client], fault: Callable[[], Awaitable[None]]
             tasks.create_task(send(turn))
             turn += 1
             await asyncio.sleep(began + turn / RATE - time.monotonic())
-    print(f"  {waits} of {len(waits.ms)}", *set(waits.failures), file=sys.stderr)
+    every = sum(waits, Waits())
+    print(f"  {cell(every)}", *map(repr, every.failures[:1]), file=sys.stderr)
     return waits
 
 
-async def strike_kvnode(home: Path, source: Path | None, pid: int, fault: str) -> None:
-    """Let n2 have a fault, and mend it."""
+def cell(waits: Waits) -> str:
+    """The longest wait, and how many of the requests have failed."""
+    failed = f" ({len(waits.failures):,} of {len(waits.ms):,} failed)" if waits.failures else ""
+    return f"{max(waits.ms):,.0f}{failed}"
+
+
+async def strike_kvnode(home: Path, source: Path | None, node: str, pid: int, fault: Fault) -> None:
+    """Let a node have a fault, and mend it."""
     environment = os.environ | {"KVCTL_HOME": str(home)}
 
     async def kvctl(line: str) -> None:
@@ -129,25 +153,26 @@ async def strike_kvnode(home: Path, source: Path | None, pid: int, fault: str) -
         )
         assert await process.wait() == 0, f"kvctl {line} has failed"
 
-    if fault == "restarted":
-        await kvctl("node stop n2 --yes")
-        return await kvctl("node start n2")
-    if fault.startswith("network"):
-        await kvctl(f"fault delay n2 {workloads.NETWORK_MS}ms --for {FAULT_S}s --yes")
-    elif fault.startswith("disk"):
-        await kvctl(f"fault slow-disk n2 {workloads.DISK_MS}ms --for {FAULT_S}s --yes")
-    else:
-        os.kill(pid, signal.SIGKILL if fault == "killed" else signal.SIGSTOP)
-    await asyncio.sleep(FAULT_S)
-    if fault == "paused":
-        os.kill(pid, signal.SIGCONT)
-    elif fault == "killed":
-        await kvctl("node start n2")
-    return None
+    if fault.kind == "restarted":
+        await kvctl(f"node stop {node} --yes")
+        await kvctl(f"node start {node}")
+        return
+    with ExitStack() as mending:
+        if fault.kind == "killed":
+            os.kill(pid, signal.SIGKILL)
+        elif fault.kind == "paused":
+            mending.enter_context(paused(pid))
+        elif fault.kind == "network":
+            await kvctl(f"fault delay {node} {fault.delay_ms}ms --for {fault.seconds}s --yes")
+        else:
+            mending.enter_context(late_syncs(pid, fault.delay_ms))
+        await asyncio.sleep(fault.seconds)
+    if fault.kind == "killed":
+        await kvctl(f"node start {node}")
 
 
-async def beside_kvnode(nodes: int, fault: str, source: Path | None) -> Waits:
-    """One fault of a new cluster."""
+async def beside_kvnode(nodes: int, fault: Fault, source: Path | None) -> Waits:
+    """Clients of all kinds, while n2 of a new cluster has a fault."""
     with tempfile.TemporaryDirectory() as home, ExitStack() as stack:
         running = kvnode(Path(home), stack, source=source, count=nodes)
         first = int(running.connect.split(",")[0].rpartition(":")[2])
@@ -158,18 +183,59 @@ async def beside_kvnode(nodes: int, fault: str, source: Path | None) -> Waits:
         async with AsyncClient(running.connect) as kv:
             if source is None:
                 clients += [partial(python_client, kv, mode) for mode in (*MODES, "")]
-            strike = partial(strike_kvnode, Path(home), source, running.pids[1], fault)
-            return await under_load(clients, strike)
+            strike = partial(strike_kvnode, Path(home), source, "n2", running.pids[1], fault)
+            return sum(await under_load(clients, [strike]), Waits())
 
 
-async def beside_etcd(fault: str, *, at_leader: bool) -> Waits:
-    """The same for etcd. The clients ask a follower."""
+async def beside_two_kvnodes(fault: Fault) -> list[Waits]:
+    """The Python client in modes `eventual` and `strong`, while n2 and n3 of five have a fault."""
     with tempfile.TemporaryDirectory() as home, ExitStack() as stack:
-        cluster = EtcdCluster(Path(home), stack)
-        leader, follower, asked = await cluster.start()
-        client = PortClient({"etcd": cluster.ports[asked]}, workloads.etcd)
-        victim = leader if at_leader else follower
-        return await under_load([client], partial(cluster.strike, victim, fault, FAULT_S))
+        running = kvnode(Path(home), stack, count=5)
+        strikes = [
+            partial(strike_kvnode, Path(home), None, f"n{number}", running.pids[number - 1], fault)
+            for number in (2, 3)
+        ]
+        async with AsyncClient(running.connect) as kv:
+            modes = "eventual", "strong"
+            return await under_load([partial(python_client, kv, mode) for mode in modes], strikes)
+
+
+async def beside_etcd(size: int, fault: Fault, victims: Sequence[int]) -> Waits:
+    """The same for etcd. Victim 0 is the leader, and the client asks the last follower."""
+    with tempfile.TemporaryDirectory() as home, ExitStack() as stack:
+        cluster = EtcdCluster(Path(home), stack, size)
+        members = await cluster.start()
+        client = PortClient({"etcd": cluster.ports[members[-1]]}, workloads.etcd)
+        strikes = [partial(cluster.strike, members[victim], fault) for victim in victims]
+        (waits,) = await under_load([client], strikes)
+        return waits
+
+
+def one_faulty(faults: Sequence[Fault], source: Path | None, *, etcd: bool) -> str:
+    """The table of one faulty server."""
+    runs = {f"kvnode, {n} nodes": partial(beside_kvnode, n, source=source) for n in (3, 5)}
+    if etcd:
+        runs["etcd, leader"] = partial(beside_etcd, 3, victims=[0])
+        runs["etcd, follower"] = partial(beside_etcd, 3, victims=[1])
+    rows = []
+    for fault in faults:
+        print(fault.name, file=sys.stderr)
+        rows.append([fault.name, *(cell(asyncio.run(run(fault))) for run in runs.values())])
+    return table(("longest wait, ms", *runs), rows)
+
+
+def two_sick(faults: Sequence[Fault], *, etcd: bool) -> str:
+    """The table of two sick servers of five."""
+    head, rows = ["longest wait, ms", "kvnode, `eventual`", "kvnode, `strong`"], []
+    if etcd:
+        head.append("etcd, the leader and a follower")
+    for fault in faults:
+        print(f"{fault.name}, two of five", file=sys.stderr)
+        waits = asyncio.run(beside_two_kvnodes(fault))
+        if etcd:
+            waits.append(asyncio.run(beside_etcd(5, fault, [0, 1])))
+        rows.append([fault.name, *map(cell, waits)])
+    return table(head, rows)
 
 
 def main() -> None:
@@ -177,22 +243,21 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--source", type=Path)
     parser.add_argument("--no-etcd", action="store_true")
+    parser.add_argument("--only", choices=sorted({fault.kind for fault in FAULTS}))
     options = parser.parse_args()
-    if not options.no_etcd and not (shutil.which("etcd") and shutil.which("strace")):
-        parser.error("etcd and strace must be installed; or give --no-etcd")
-    runs = {f"kvnode, {n} nodes": partial(beside_kvnode, n, source=options.source) for n in (3, 5)}
-    if not options.no_etcd:
-        runs["etcd, leader"] = partial(beside_etcd, at_leader=True)
-        runs["etcd, follower"] = partial(beside_etcd, at_leader=False)
-    rows = []
-    for fault in FAULTS:
-        print(fault, file=sys.stderr)
-        rows.append([fault, *(str(asyncio.run(run(fault))) for run in runs.values())])
-    result = table(("longest wait, ms", *runs), rows)
-    if options.source or options.no_etcd:
-        print(result)
+    if not shutil.which("strace"):
+        parser.error("strace must be installed")
+    if not options.no_etcd and not shutil.which("etcd"):
+        parser.error("etcd must be installed; or give --no-etcd")
+    faults = [fault for fault in FAULTS if options.only in (None, fault.kind)]
+    report = [one_faulty(faults, options.source, etcd=not options.no_etcd)]
+    sicknesses = [fault for fault in faults if fault in SICKNESSES]
+    if sicknesses and not options.source:
+        report += [TWO_SICK, two_sick(sicknesses, etcd=not options.no_etcd)]
+    if options.source or options.no_etcd or options.only:
+        print(*report, sep="\n\n")
     else:
-        publish("faults", METHOD, result)
+        publish("faults", METHOD, *report)
 
 
 if __name__ == "__main__":
