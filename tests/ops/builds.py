@@ -86,6 +86,7 @@ COMMITS = {
     "0.5.0": "4dc9b5db",
     "0.6.0": "62ee8e3d",
     "0.7.0": "1f5d1394",
+    "0.8.0": "4663199a",
 }
 LAST_RELEASE = list(COMMITS)[-1]
 

@@ -93,14 +93,14 @@ def total(reports: list[NodeReport], counter: str) -> int:
     ("version", "protocol", "data_format"),
     [
         ("0.3.0", 3, 4),
-        *cases.later(("0.4.0", 4, 5), ("0.5.0", 5, 6), ("0.6.0", 6, 7)),
-        ("0.7.0", 7, 7),
+        *cases.later(("0.4.0", 4, 5), ("0.5.0", 5, 6), ("0.6.0", 6, 7), ("0.7.0", 7, 7)),
+        ("0.8.0", 8, 7),
     ],
 )
 def test_an_earlier_release_is_upgraded_node_by_node_under_load(
     tmp_path: Path, kvctl: Kvctl, version, protocol, data_format
 ) -> None:
-    """No request fails. Afterwards that release refuses the directories, if their format is newer."""
+    """No request fails, also in the roll-back. A release of an older format refuses the directories."""
     old = released(tmp_path / "old", version)
     if old is None:
         pytest.skip("needs the history of the repository")
@@ -113,11 +113,14 @@ def test_an_earlier_release_is_upgraded_node_by_node_under_load(
                 reports = fleet.wait_for(protocol if old in builds else MEMBER_PROTOCOL, *builds)
                 more()
                 assert not total(reports, "dropped_messages") + total(reports, "dropped_malformed")
+            if data_format == FORMAT:
+                for count, name in enumerate(fleet.names, 1):
+                    fleet.install(name, old)
+                    fleet.wait_for(protocol, *[old] * count, *[TODAY] * (3 - count))
+                    more()
+                return
         assert fleet.stop("n1") == 0
         fleet.start("n1", wrap=old.wrap)
-        if data_format == FORMAT:
-            fleet.wait_for(protocol, old, TODAY, TODAY)
-            return
         assert fleet.processes["n1"].wait(START_S) == 1
         assert f"has format {FORMAT}, this kvnode reads format {data_format}" in fleet.log("n1")
 
@@ -197,7 +200,7 @@ def test_five_nodes_of_the_last_release_are_upgraded_under_reads_of_many_keys(tm
 
 @pytest.mark.slow
 def test_transfers_keep_their_total_while_five_nodes_are_upgraded(tmp_path, kvctl):
-    """They take locks, and then commit by a record. In the end one node goes back."""
+    """They commit by a record. In the end one node goes back."""
     old = released(tmp_path / "old", LAST_RELEASE)
     if old is None:
         pytest.skip("needs the history of the repository")
@@ -222,7 +225,7 @@ def test_transfers_keep_their_total_while_five_nodes_are_upgraded(tmp_path, kvct
                 lambda: total(fleet.reports(), "transactions_by_record") > 20, START_S
             )
             fleet.install("n1", old)
-            fleet.wait_for(7, old, *[TODAY] * 4)
+            fleet.wait_for(8, old, *[TODAY] * 4)
             more()
         with door(ports[0]) as client:
             assert accounts.total(client) == 0
