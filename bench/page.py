@@ -14,7 +14,6 @@ from statistics import median
 from bench import headline, results
 from bench.entries import ENTRIES, command
 from bench.results import ROOT, Result, Samples
-from kvnode import __version__
 
 PAGES = ("docs/performance.md", "README.md", "docs/internals/benchmarks.md")
 PLOT = "bench/results.svg"
@@ -32,7 +31,7 @@ def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 def publish(name: str, method: str, *paragraphs: str, samples: Samples | None = None) -> None:
     """Print the result of a benchmark, save it, and regenerate the pages."""
     report = "\n\n".join(paragraphs).splitlines()
-    origin = __version__, results.commit(ROOT), results.machine()
+    origin = results.code_digest(ROOT), results.commit(ROOT), results.machine()
     result = Result(*origin, method, report, samples or {})
     print(section(name, result))
     if not os.environ.get(NO_SAVE):
@@ -40,13 +39,17 @@ def publish(name: str, method: str, *paragraphs: str, samples: Samples | None = 
         write(ROOT)
 
 
+def conditions(result: Result) -> str:
+    """The code and the machine of a result. It names a release only if that has the same code."""
+    release = results.release_of(result.code)
+    if release is None:
+        return f"development commit {result.commit} ({result.machine})"
+    return f"version {release} (commit {result.commit}; {result.machine})"
+
+
 def provenance(name: str, result: Result) -> str:
     """The sentence that says where figures come from."""
-    age = "" if result.version == __version__ else "the older "
-    return (
-        f"Measured by `{command(name)}` on {age}version {result.version} "
-        f"(commit {result.commit}; {result.machine})."
-    )
+    return f"Measured by `{command(name)}` on {conditions(result)}."
 
 
 def section(name: str, result: Result | None) -> str:
@@ -87,11 +90,15 @@ def summaries(peers: Result | None, queues: Result | None) -> dict[str, str]:
             name: f"{median(each[headline.QUEUE]):,.0f}" for name, each in queues.samples.items()
         }
         rows.append([headline.QUEUE_ROW, *(rates.get(name, "") for name in peers.samples)])
-        origin += f" The last row is from `{command('celery')}`."
+        origin += f" The last row is from `{command('celery')}`"
+        same = (queues.code, queues.machine) == (peers.code, peers.machine)
+        origin += "." if same else f" on {conditions(queues)}."
     figures = table(("", *peers.samples), rows)
     plot = f"![Requests per second of each system, with their ranges](../{PLOT})"
     return {
-        "summary": "\n\n".join(filter(None, (figures, plot, headline.losses(peers.samples)))),
+        "summary": "\n\n".join(
+            filter(None, (figures, origin, plot, headline.losses(peers.samples)))
+        ),
         "headline": f"{figures}\n\n{origin}",
     }
 

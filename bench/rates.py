@@ -9,7 +9,6 @@ from __future__ import annotations
 import argparse
 import hashlib
 import json
-import re
 import resource
 import socket
 import struct
@@ -26,7 +25,7 @@ from msgspec.structs import replace
 
 from bench.generator import WARM_MS, built, by_client, wait_until_idle
 from bench.page import publish, table
-from bench.results import ROOT, in_turn, ratios, spread
+from bench.results import ROOT, code_digest, commit, in_turn, ratios, release_of, spread
 from bench.systems import GET, KEY, REDIS, SET, VALUE, WAIT, Running, kvnode, resp
 from kvctl import Client
 from kvctl.operate.bench import Bench, Plan
@@ -193,11 +192,10 @@ def arguments() -> argparse.Namespace:
 
 
 def version_of(checkout: Path) -> str:
-    """The version of another checkout."""
-    file = checkout / "kvnode" / "__init__.py"
-    if not file.is_file() or not (version := re.search('__version__ = "(.*)"', file.read_text())):
+    """The release that another checkout has, or else its commit."""
+    if not (checkout / "kvnode" / "__init__.py").is_file():
         raise SystemExit(f"{checkout} is not a checkout of this project")
-    return version[1]
+    return release_of(code_digest(checkout)) or f"commit {commit(checkout)}"
 
 
 def main() -> None:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import platform
 import subprocess
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 from statistics import median
@@ -14,6 +16,8 @@ import msgspec
 
 ROOT = Path(__file__).parents[1]
 FILE = "bench/results.json"
+RELEASES = "bench/releases.json"
+"""Version -> the digest of its code. `make release` adds to it."""
 
 T = TypeVar("T")
 Samples = dict[str, dict[str, list[float]]]
@@ -23,7 +27,8 @@ Samples = dict[str, dict[str, list[float]]]
 class Result(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     """One run of a benchmark."""
 
-    version: str
+    code: str
+    """The `code_digest` of what was measured."""
     commit: str
     machine: str
     method: str
@@ -59,9 +64,54 @@ def commit(root: Path) -> str:
         return "unknown"
 
 
+def code_digest(root: Path) -> str:
+    """What identifies the product's source in a checkout. Tests, docs and benchmarks do not count.
+
+    The version string cannot do that: the commits before and after a release carry it too.
+    """
+    digest = hashlib.sha256()
+    paths = [path for package in ("kvctl", "kvnode") for path in (root / package).rglob("*")]
+    for path in sorted(paths):
+        if path.suffix in (".py", ".lua"):
+            digest.update(path.relative_to(root).as_posix().encode() + b"\0")
+            digest.update(path.read_bytes() + b"\0")
+    return digest.hexdigest()[:16]
+
+
+def releases(root: Path) -> dict[str, str]:
+    """Version -> the digest of its code."""
+    return msgspec.json.decode((root / RELEASES).read_bytes(), type=dict[str, str])
+
+
+def record_release(root: Path, version: str, source: Path) -> None:
+    """Note that the code in `source` is that of a release."""
+    digests = releases(root) | {version: code_digest(source)}
+    (root / RELEASES).write_bytes(msgspec.json.format(msgspec.json.encode(digests)) + b"\n")
+
+
+def release_of(code: str) -> str | None:
+    """The release whose code has this digest."""
+    return next((version for version, digest in releases(ROOT).items() if digest == code), None)
+
+
+def interpreter() -> str:
+    """The Python that runs the benchmark, and with it the nodes and the clients.
+
+    Distributions optimise theirs, so that it is faster than a plain build of the same version.
+    """
+    name = f"Python {platform.python_version()}"
+    if Path(sys.executable).resolve().parent != Path("/usr/bin"):
+        return name
+    try:
+        distribution = platform.freedesktop_os_release()["NAME"].split()[0]
+    except OSError:
+        distribution = "the system"
+    return f"{distribution}'s {name}, `/usr/bin/python3`"
+
+
 def machine() -> str:
-    """A description of this machine."""
-    return f"{platform.machine()}, {os.cpu_count()} cores, Python {platform.python_version()}"
+    """A description of this machine and of the interpreter."""
+    return f"{platform.machine()}, {os.cpu_count()} cores, {interpreter()}"
 
 
 def spread(values: Sequence[float], digits: int = 0) -> str:

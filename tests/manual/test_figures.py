@@ -13,6 +13,7 @@ from bench import __main__ as runner
 from bench import headline, page, results
 from bench.entries import ENTRIES, Entry
 from bench.results import ROOT
+from tests.ops import builds
 
 
 @pytest.fixture
@@ -90,9 +91,39 @@ def test_no_save_only_prints(checkout, monkeypatch, capsys):
     assert results.load(checkout) == {}
 
 
-def test_an_older_result_says_so():
-    result = results.Result("0.3.0", "abc", "a machine", "", [])
-    assert "the older version 0.3.0 (commit abc" in page.provenance("engines", result)
+def test_a_result_names_a_release_only_if_it_was_measured_on_its_code(checkout, monkeypatch):
+    """The commits before and after a release have its version string, but not its code."""
+    monkeypatch.setattr(results, "ROOT", checkout)
+    (checkout / results.RELEASES).write_text("{}")
+    (checkout / "kvnode").mkdir()
+
+    def measure(source):
+        (checkout / "kvnode/__init__.py").write_text(f'__version__ = "1.0"\n{source}')
+        return results.Result(results.code_digest(checkout), "abc", "a machine", "", [])
+
+    earlier, released = measure("early = True"), measure("")
+    (checkout / "README.md").write_text("Pages are no code.")
+    results.record_release(checkout, "1.0", checkout)
+    assert "on version 1.0 (commit abc; a machine)" in page.provenance("engines", released)
+    for result in (earlier, measure("late = True")):
+        assert "on development commit abc (a machine)" in page.provenance("engines", result)
+
+
+def test_the_digest_of_the_last_release_is_that_of_its_commit(tmp_path):
+    """`make release` may have run before the last fix of that release."""
+    if builds.released(tmp_path, builds.LAST_RELEASE) is None:
+        pytest.skip("needs the history of the repository")
+    assert results.releases(ROOT)[builds.LAST_RELEASE] == results.code_digest(tmp_path)
+
+
+def test_the_headline_names_the_interpreter_of_each_of_its_results(checkout, monkeypatch):
+    monkeypatch.setattr(results, "interpreter", lambda: "one Python")
+    page.publish("peers", "", "", samples={headline.OURS: constant([1000])})
+    monkeypatch.setattr(results, "interpreter", lambda: "another Python")
+    page.publish("celery", "", "", samples={headline.OURS: {headline.QUEUE: [5]}})
+    for path in page.PAGES[:2]:
+        text = (checkout / path).read_text()
+        assert re.search(r"one Python\)\. The last row .*another Python\)\.", text)
 
 
 def test_a_failed_benchmark_does_not_stop_the_default_set(checkout, monkeypatch, capfd):

@@ -15,6 +15,7 @@ The release's own code fills a cluster. One node is stopped, the others are kill
 and `surface.txt` gains its public surface, with the columns of its tables and the exit codes of its manual.
 If the release is recorded already, only those and the missing files are added. Its clock is a year
 behind, so that the tests read old data from the first day on.
+`bench/releases.json` gets the digest of its code, by which the manual's tables name a release.
 This module uses only what every release has.
 """
 
@@ -335,6 +336,7 @@ def directories(folder: Path, facts: set[str]) -> None:
 
 def main(name: str, source: str = ".") -> None:
     """Record the release in `source`, in a process that imports its packages and has its clock."""
+    from bench import page, results
     from tools.live.procs import free_ports
 
     folder = HERE / "stored" / name
@@ -354,6 +356,8 @@ def main(name: str, source: str = ".") -> None:
             if new:
                 shutil.rmtree(folder)
             sys.exit(1)
+    results.record_release(results.ROOT, name, Path(source))
+    page.write(results.ROOT)
 
 
 if __name__ == "__main__":
