@@ -180,7 +180,7 @@ bench-peers bench-nodes bench-commands bench-release bench-pipelines bench-stead
 bench-joins bench-starts bench-backup bench-moving bench-large bench-estimates bench-beyond-memory bench-engines bench-growth: bench-%: setup
 	$(BENCH) $* $(FOR)
 
-bench-applications bench-busiest bench-diagnose bench-faults bench-hedges bench-console bench-failures bench-healing bench-overload bench-plans bench-reshape: bench-%: setup
+bench-applications bench-busiest bench-diagnose bench-faults bench-hedges bench-failures bench-healing bench-overload: bench-%: setup
 	$(BENCH) $* $(FOR)
 
 # These compare with moto and dynalite, and need npm.
@@ -385,11 +385,8 @@ bench-apps bench-doors: bench-commands
 bench-keys bench-metrics: bench-overhead
 bench-rates: bench-release
 numbers: bench-failures
-shape: bench-plans
-reshape: bench-reshape
 overload: bench-overload
 healing: bench-healing
-console-numbers: bench-console
 storm: test-storm
 strong: test-strong
 detection: test-detection

@@ -76,15 +76,10 @@ ENTRIES = {
     "release": Entry("bench.rates release", "cpu", "Compared with another version",
                      make="bench-rates FOR=CHECKOUT"),
 
-    "browser": Entry("bench.browser", "", "Opening a million elements in the console, and a thousand"),
     "client": Entry("bench.client", "", "Gets and puts of the Python client"),
-    "console": Entry("tools.console_numbers", "", "CPU use and input latency of the console"),
     "failures": Entry("bench.failures gossip kill drain repair", "", "Cost of gossip and of a failed node"),
     "healing": Entry("bench.healing", "", "Time until replicas converge after faults"),
-    "merge": Entry("bench.merge", "", "A merge of a backup compared with an import"),
     "overload": Entry("bench.overload", "", "More requests than the nodes can answer"),
-    "plans": Entry("bench.plans", "", "Share of the data that a membership change moves"),
-    "reshape": Entry("bench.reshaping", "", "Membership changes under load"),
 }
 # fmt: on
 

@@ -42,7 +42,6 @@ if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
 
 # Tests make many objects and few circles. By itself Python looks for circles after 700 new objects.
 # Older objects are looked at between tests only: that takes long enough to break a deadline.
-DEFAULT_GC_THRESHOLD = gc.get_threshold()
 gc.set_threshold(50_000, 1_000_000)
 
 # It costs a quarter more to check the invariants after every simulated turn.

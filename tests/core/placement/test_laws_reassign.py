@@ -246,7 +246,7 @@ def test_every_process_computes_the_same_change() -> None:
 
 
 def test_a_join_of_three_hundred_nodes_is_planned_in_a_blink() -> None:
-    """Sixteen thousand partitions of them; `make bench-plans` shows larger ones."""
+    """Sixteen thousand partitions of them."""
     members = nodes(301)
     before = [tuple(NodeId(f"n{(p * 3 + i) % 300 + 1}") for i in range(3)) for p in range(16384)]
     begun = time.process_time()
