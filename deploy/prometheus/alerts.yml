@@ -213,6 +213,15 @@ groups:
           summary: "The clocks of {{ $labels.job }} are {{ $value | humanizeDuration }} apart"
           runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#clocks-differ"
 
+      - alert: KvnodeClockWrong
+        expr: kvnode_clock_error_seconds != 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}"
+          runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#clocks-differ"
+
       - alert: KvnodeVersionsDiffer
         expr: count by (job) (count by (job, version) (kvnode_info)) > 1
         for: 2h

@@ -239,6 +239,11 @@ def epoch_agreed(cluster: ClusterReport) -> bool:
 # ---- words ---------------------------------------------------------------------------------
 
 
+def offset_text(ahead_ms: int) -> str:
+    """How wrong a clock is, for people."""
+    return f"{span(abs(ahead_ms) + 500)} {'ahead' if ahead_ms > 0 else 'behind'}"
+
+
 def span(ms: float) -> str:
     """A length of time, for people."""
     s = int(ms // 1000)

@@ -25,6 +25,7 @@ from kvctl.facts.health import (
     SUSPECT,
     epoch_agreed,
     held,
+    offset_text,
     protocols,
     reports_of,
     silent,
@@ -402,10 +403,7 @@ def _clocks(cluster: ClusterReport) -> Finding:
     wrong = wrong_clocks(reports)
     if not wrong:
         return Finding("clock skew", state, text)
-    offsets = [
-        f"{show(node)} is {span(abs(ms))} {'ahead' if ms > 0 else 'behind'}"
-        for node, ms in wrong.items()
-    ]
+    offsets = [f"{show(node)} is {offset_text(ms)}" for node, ms in wrong.items()]
     advice = f"set the clock of {natural_list(map(show, wrong))}"
     return Finding("clock skew", state, f"{natural_list(offsets)}; {text}", advice)
 

@@ -9,14 +9,14 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from statistics import median_low
 
 from kvctl.output import show, tally
 from kvnode.config import CLOCKS_APART_MS, Settings
 from kvnode.protocol.checks import REPAIR_WARN_MS as REPAIR_WARN_MS
-from kvnode.protocol.checks import credential_problems
+from kvnode.protocol.checks import credential_problems, far_from_median
 from kvnode.protocol.measurements import NodeSample
 from kvnode.protocol.reports import NodeReport
+from kvnode.protocol.types import NodeId
 
 CLOCK_WARN_MS = CLOCKS_APART_MS
 """Wall clocks that differ by more are worth a warning. The reports of one look are made up to 1.7 s
@@ -42,15 +42,9 @@ def clock_spread_ms(reports: Iterable[NodeReport]) -> int:
     return max(walls) - min(walls) if walls else 0
 
 
-def wrong_clocks(reports: Iterable[NodeReport]) -> dict[str, int]:
-    """Node -> by how many ms its clock is ahead of the median, for those that are too far from it.
-
-    It is empty unless most clocks agree, because only then is it known which ones are wrong.
-    """
-    walls: dict[str, int] = {report.id: report.wall_ms for report in reports}
-    middle = median_low(walls.values()) if walls else 0
-    wrong = {node: ms - middle for node, ms in walls.items() if abs(ms - middle) > CLOCK_WARN_MS}
-    return wrong if 2 * len(wrong) < len(walls) else {}
+def wrong_clocks(reports: Iterable[NodeReport]) -> dict[NodeId, int]:
+    """Node -> by how many ms its clock is ahead, for those whose clock is known to be wrong."""
+    return far_from_median({report.id: report.wall_ms for report in reports})
 
 
 def clocks_differ(reports: Iterable[NodeReport]) -> bool:

@@ -7,10 +7,11 @@ Never: reads a clock, or compares the reports of several nodes.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from statistics import median_low
 from typing import NamedTuple
 
-from kvnode.config import BEAT_MS, LOG_CHECKPOINT_BYTES, Settings, keystate
+from kvnode.config import BEAT_MS, CLOCKS_APART_MS, LOG_CHECKPOINT_BYTES, Settings, keystate
 from kvnode.protocol.reports import PINNED_WAL, LinkView, NodeReport
 from kvnode.protocol.ring import Member, Ring, majority
 from kvnode.protocol.shares import rack_limit, replicas, settled, shares
@@ -24,6 +25,16 @@ DEFAULT_DEADLINE_MS = Settings().deadline_ms
 REPAIR_WARN_MS = 10 * Settings().repair_interval_ms
 """A partition that was not compared for longer is worth a warning: it has missed ten rounds, so
 something prevents them."""
+
+
+def far_from_median(clocks: Mapping[NodeId, int]) -> dict[NodeId, int]:
+    """Node -> by how many ms its clock is ahead of the median, for those that are too far from it.
+
+    It is empty unless most clocks agree, because only then is it known which ones are wrong.
+    """
+    middle = median_low(clocks.values()) if clocks else 0
+    wrong = {node: ms - middle for node, ms in clocks.items() if abs(ms - middle) > CLOCKS_APART_MS}
+    return wrong if 2 * len(wrong) < len(clocks) else {}
 
 
 def pinned_wal_bytes(report: NodeReport) -> int:

@@ -238,6 +238,8 @@ class NodeSample(Struct, frozen=True, array_like=True, kw_only=True):
     """The release that took the sample. Only that one does not say so."""
     unheard_peers: dict[str, int] = {}
     """For about how many milliseconds each member was up, and none of its own messages got here."""
+    clock_error_ms: int = 0
+    """How far its clock was ahead of the others', if it was the wrong one. Of a summary, the furthest."""
 
     @property
     def seconds(self) -> float:

@@ -20,11 +20,12 @@ from kvctl.console.model.repairend import hints_left_ms, hints_per_s, repair_end
 from kvctl.console.model.sample import GONE, HELD, cluster_report
 from kvctl.console.model.view import ClusterView, NodeRow, fault_name, node_list
 from kvctl.facts.differences import known
-from kvctl.facts.health import DOWN, SUSPECT, Held, span
+from kvctl.facts.health import DOWN, SUSPECT, Held, offset_text, span
 from kvctl.facts.ordernotes import order_notes
 from kvctl.facts.quorums import Quorums, side_text
 from kvctl.facts.roots import DIFFERING, EQUAL
 from kvctl.facts.rules import FAIL, OK, Finding, findings
+from kvctl.facts.thresholds import wrong_clocks
 from kvctl.output import natural_key
 from kvctl.render.faults import Listed
 from kvnode.protocol.faultkinds import LINKS, PARTITION, SLOW_DISK
@@ -196,6 +197,13 @@ def _rows_of(finding: Finding, view: ClusterView, now_ms: int) -> list[Trouble]:
         what, heals = "requests may fail", "when links and disks are sound"
     elif finding.rule == "r and w available" and view.quorums.sickness:
         heals = "when enough owners work"
+    elif finding.rule == "clock skew" and (
+        wrong := wrong_clocks(filter(None, view.sample.reports))
+    ):
+        (node, ahead_ms), *others = wrong.items()
+        what, heals = f"{node}'s clock is {offset_text(ahead_ms)}", "when you set its clock"
+        if others:
+            what, heals = f"wrong clocks: {node_list(list(wrong))}", "when you set them"
     elif finding.rule == "hints":
         rows += _hints(view)
     elif finding.rule == "needs repair" and (first := next(known(_current_reports(view)), None)):

@@ -8,11 +8,13 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import NamedTuple, TypeAlias
 
+from msgspec.structs import replace
+
 from kvctl.facts.diagnosis.audit import preceding_commands
 from kvctl.facts.diagnosis.timeline import SUSTAINED_S, Episode, Hit, Incident, Timeline
 from kvctl.facts.diagnosis.wording import listed
 from kvctl.facts.evidence import Evidence
-from kvctl.facts.health import span
+from kvctl.facts.health import offset_text, span
 from kvctl.facts.rules import HELP
 from kvctl.facts.thresholds import disk_is_short
 from kvctl.output import show, size, tally
@@ -161,7 +163,32 @@ def failed_checks(timeline: Timeline) -> Iterator[Incident]:
                 lasted = episode.sustained and episode.held_s(failed_ms) >= SUSTAINED_S
             needs_symptom = episode.ongoing or not lasted
             if not (needs_symptom and check.harmless):
-                yield _failure(timeline, episode, check, needs_symptom=needs_symptom)
+                incident = _failure(timeline, episode, check, needs_symptom=needs_symptom)
+                is_skew = check.rule == NodeCondition.CLOCK_SKEW
+                yield _with_wrong_clocks(incident) if is_skew else incident
+
+
+def _with_wrong_clocks(incident: Incident) -> Incident:
+    """All nodes see that the clocks differ. Name those whose own clock was wrong."""
+    episode = incident.episode
+    errors_ms: defaultdict[str, list[int]] = defaultdict(list)
+    for node, sample in episode.hits:
+        if sample.clock_error_ms:
+            errors_ms[node].append(sample.clock_error_ms)
+    if not errors_ms:
+        return incident
+    nodes = sorted(errors_ms)
+    be = episode.tense("is", "was")
+    offsets = [
+        f"the clock of {show(node)} {be} {offset_text(max(errors_ms[node], key=abs))}"
+        for node in nodes
+    ]
+    return replace(
+        incident,
+        subjects=tuple(map(show, nodes)),
+        sentence="; ".join(offsets),
+        next=f"set the clock of {listed(nodes)}",
+    )
 
 
 def failed_during(timeline: Timeline, episode: Episode) -> list[str]:

@@ -42,6 +42,7 @@ from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
 from kvnode.protocol import causes, events
+from kvnode.protocol.checks import far_from_median
 from kvnode.protocol.liveness import SentinelState
 from kvnode.protocol.messages import Alive, Beat, Gossip, PeerView, Suspicion
 from kvnode.protocol.requests import HEDGING_PROTOCOL
@@ -522,6 +523,14 @@ class Membership:
         median = middle[len(middle) // 2]
         self._local.set_median_ahead(median if abs(median) > config.CLOCK_TOLERANCE_MS else 0)
         self._judge_own_clock(-median)
+
+    def clock_error_ms(self) -> int:
+        """How far this node's clock is ahead of the others'; 0 unless it is known to be wrong."""
+        me = self._local.me
+        ahead = {
+            node: seen.ahead_ms for node, seen in self._seen.items() if seen.ahead_ms is not None
+        }
+        return far_from_median(ahead | {me: 0}).get(me, 0)
 
     def on_clock_jump(self, by_ms: int) -> None:
         """This node's wall clock was set: compare it with the others' before it dates anything."""

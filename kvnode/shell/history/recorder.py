@@ -328,6 +328,7 @@ class Recorder(Instruments):
             native_connections=native_connections,
             epoch=report.epoch if self._local.routes.is_member else 0,
             version=report.version,
+            clock_error_ms=self._node.membership.clock_error_ms(),
             unheard_peers=dict.fromkeys(
                 unheard_peers(report)[: config.SAMPLE_LINKS], round(lasted)
             ),

@@ -58,6 +58,7 @@ def summary(earlier: NodeSample, later: NodeSample) -> NodeSample:
         clients=leading_clients(_by_name(earlier.clients + later.clients, "client", _combined)),
         queues=longest_queues(earlier.queues | later.queues),
         stream_backlogs=longest_queues(earlier.stream_backlogs | later.stream_backlogs),
+        clock_error_ms=max(earlier.clock_error_ms, later.clock_error_ms, key=abs),
         slowest=max(slow, key=attrgetter("took_ms"), default=None),
     )
 

@@ -205,6 +205,8 @@ METRICS = (
              lambda s: s.last_backup_ms / 1000),
     Declared("clock_skew_seconds", "How far the wall clocks of the members are apart.",
              lambda s: s.clocks_apart_ms / 1000),
+    Declared("clock_error_seconds", "How far this node's clock is ahead, if it is the wrong one.",
+             lambda s: s.clock_error_ms / 1000),
     Declared("disk_used_bytes", "Size of the data directory.", _on_disk(lambda s: s.report.disk_bytes)),
     Declared("disk_free_bytes", "Free space on the data directory's file system.",
              _on_disk(lambda s: s.report.disk_free_bytes)),

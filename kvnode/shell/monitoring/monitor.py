@@ -45,6 +45,7 @@ class Figures(NamedTuple):
     lines: tuple[Line, ...]
     """The connections to its own port that were open at some time; each tells whether it still is."""
     totals: MeterTotals = MeterTotals()
+    clock_error_ms: int = 0
 
 
 class Monitor:
@@ -104,6 +105,7 @@ class Monitor:
             last_backup_ms=self._node.snapshots.last_backup,
             lines=tuple(self._unread.lines.values()),
             totals=self.totals(),
+            clock_error_ms=self._node.membership.clock_error_ms(),
         )
 
     # ---- on any thread ---------------------------------------------------------------------

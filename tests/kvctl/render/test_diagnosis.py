@@ -609,3 +609,12 @@ def test_contention_advice_fits_the_commands_and_yields_to_a_cpu_shortage():
     assert "transactions" in notes(history(**CONTENDED, **with_cron({"exec": 9})))[0].next
     starved = notes(history(victims=NODES, **CONTENDED, **STARVED))
     assert [finding.rule for finding in starved] == ["cpu shortage"]
+
+
+def test_a_clock_that_was_wrong_is_named_although_all_nodes_saw_the_skew():
+    skew = {"seconds": range(120, 200), "conditions": {"clock skew": 2_000}}
+    seen = history(victims=NODES, **skew)
+    assert named(notes(seen)) == [("failed check", *NODES)]
+    wrong = history(clock_error_ms=-10_000, **skew).nodes["n3"]
+    (found,) = notes(ClusterHistory(seen.nodes | {"n3": wrong}))
+    assert found.subjects == ("n3",) and "the clock of n3 was 10s behind" in found.detail

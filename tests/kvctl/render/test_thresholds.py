@@ -51,3 +51,13 @@ def test_a_wrong_clock_is_named_if_most_clocks_agree(ahead_ms, told):
     reports = [report(n, wall_ms=WALL + ms) for n, ms in zip((N1, N2, N3), ahead_ms, strict=False)]
     (found,) = (each for each in findings(cluster(*reports)) if each.rule == "clock skew")
     assert found.state != "OK" and found.detail.startswith(told)
+
+
+@pytest.mark.parametrize(
+    ("ahead_ms", "what"),
+    [((0, -4_990, 0), "n2's clock is 5s behind"), ((-9_000, 0, 9_000), "the clocks differ")],
+)
+def test_the_console_names_the_wrong_clock_in_its_headline(ahead_ms, what):
+    reports = [report(n, wall_ms=WALL + ms) for n, ms in zip((N1, N2, N3), ahead_ms, strict=True)]
+    view = advance(ClusterView(), Sample(at_ms=WALL, asked=N1, reports=tuple(reports)), ring3())
+    assert [each.what for each in troubles_of(view, WALL)] == [what]
