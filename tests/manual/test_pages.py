@@ -115,7 +115,7 @@ def test_every_metric_is_told() -> None:
 
 
 def test_the_redis_page_names_every_command_and_promises_none_that_is_missing() -> None:
-    page = read("docs/redis.md")
+    page = read("docs/redis-commands.md")
     supported = {name.upper() for name in REDIS_COMMANDS}
     assert supported <= set(re.findall(r"[A-Z][A-Z._]+", page))
     lists = " ".join(re.findall(r"As in Redis: ([^.]*)\.", page))

@@ -91,9 +91,12 @@ COMMITS = {
 LAST_RELEASE = list(COMMITS)[-1]
 
 
-def released(directory: Path, version: str) -> Build | None:
-    """An earlier release, from the history of this checkout; None if that lacks it."""
-    command = ["git", "-C", ROOT, "archive", COMMITS[version], "kvnode", "kvctl"]
+def released(directory: Path, version: str, *more: str) -> Build | None:
+    """An earlier release, from the history of this checkout; None if that lacks it.
+
+    more: its paths to extract beside the packages.
+    """
+    command = ["git", "-C", ROOT, "archive", COMMITS[version], "kvnode", "kvctl", *more]
     packed = (
         subprocess.run(command, capture_output=True, check=False) if shutil.which("git") else None
     )

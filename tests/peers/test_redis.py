@@ -20,7 +20,7 @@ from tests.peers.replies import Server, first_difference, shown
 from tests.suites.servers import HOST, Nodes
 
 pytestmark = needs_redis
-TABLE = differences("docs/redis.md")
+TABLE = differences("docs/redis-commands.md")
 ROUNDS, BATCHES = 50, 5
 """Each round begins without keys, and has pipelines of up to 20 commands."""
 

@@ -9,7 +9,7 @@ anything itself: it hands out questions for the node, and takes the answers.
     connection.answer(0, 1)
     connection.take().output            # b":1\\r\\n"
 
-What a command means stands in docs/redis.md.
+What a command means stands in docs/redis-commands.md.
 """
 
 from __future__ import annotations

@@ -117,6 +117,6 @@ class KeyHistory(Struct, kw_only=True):
         )
 
     def _is_written_during(self, flush: KeyRequest) -> bool:
-        """Such a key may remain (docs/redis.md, `FLUSHDB`)."""
+        """Such a key may remain (docs/redis-commands.md, `FLUSHDB`)."""
         writes = (each for each in (*self.adds, *self.takes, *self.deletions) if each is not flush)
         return any(write.may_fall_between(flush.invoked, flush.ended) for write in writes)

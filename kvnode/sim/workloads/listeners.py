@@ -44,7 +44,7 @@ HARMLESS = ("skew", "duplicate", "reorder")
 HARMLESS_PAUSES_MS = 700
 """Nor are pauses that last no longer together."""
 NOTICED_MS = config.GRANT_PERIODS * config.RENEW_MS
-"""For so long after its end, an event may still disconnect a subscriber (docs/redis.md "Pub/sub")."""
+"""For so long after its end, an event may still disconnect a subscriber (docs/redis-commands.md "Pub/sub")."""
 
 
 def explains_disconnect(faults: Iterable[PlannedFault], at_ms: float) -> bool:

@@ -205,7 +205,7 @@ class SizeClient:
         self._send(node, commands, on_replies)
 
     def _awaits_upgrade(self, error: ErrorReply) -> bool:
-        """Nobody can publish beside a member of an early release: docs/redis.md "Pub/sub"."""
+        """Nobody can publish beside a member of an early release: docs/redis-commands.md "Pub/sub"."""
         return self._case.upgrades and causes.NOTIFICATIONS_NEED_UPGRADE.appears_in(error.text)
 
     def conclude(self, outcomes: Counter[str]) -> Iterator[Violation]:

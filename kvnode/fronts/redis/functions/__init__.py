@@ -1,4 +1,4 @@
-"""What each Redis command makes of the values of its keys. docs/redis.md has their meaning.
+"""What each Redis command makes of the values of its keys. docs/redis-commands.md has their meaning.
 
 declared.py    all of them, as the core is handed them
 strings.py     SET, APPEND, INCR and their relatives
