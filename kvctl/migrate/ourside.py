@@ -16,6 +16,7 @@ from kvctl.facts.caches import caches_of
 from kvctl.migrate.capacity import measure_key
 from kvctl.migrate.values import DRAFT_KEY, KeyValue, Unreadable
 from kvctl.operate.copying import RETRY_PAUSES_S, CopiedValue, CopyWriter
+from kvctl.operate.look import look
 from kvctl.operate.parts import is_no_single_value, read_parts
 from kvnode.config import KEY_BYTES_MAX
 
@@ -99,7 +100,7 @@ class ClusterSide:
 
     @cached_property
     def _is_cache(self) -> bool:
-        return self.db in caches_of(self._client.admin.status())
+        return self.db in caches_of(look(self._client))
 
     def denied(self, keys: Sequence[bytes]) -> set[bytes]:
         absent = {key for key in keys if 0 < len(key) <= KEY_BYTES_MAX} - self.existing(keys)

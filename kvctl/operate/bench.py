@@ -27,6 +27,7 @@ from kvctl.client.clocks import monotonic
 from kvctl.client.errors import KvError
 from kvctl.client.items import Item
 from kvctl.client.session import Call
+from kvctl.operate.look import look
 from kvnode.protocol import requests as m
 from kvnode.protocol.authors import TO_BE_NAMED
 from kvnode.protocol.histogram import Histogram
@@ -367,7 +368,7 @@ class Bench:
     # ---- fsync -----------------------------------------------------------------------------
 
     def _commits(self) -> tuple[int, int]:
-        reports = [r for r in self._client.admin.status().reports if r is not None]
+        reports = [r for r in look(self._client).reports if r is not None]
         return (
             sum(r.counters.get("commits", 0) for r in reports),
             sum(r.counters.get("commit_us", 0) for r in reports),

@@ -13,6 +13,7 @@ from kvctl.facts.annotations import entries_of
 from kvctl.facts.caches import caches_of
 from kvctl.facts.health import reports_of
 from kvctl.operate.annotations import annotate
+from kvctl.operate.look import look
 from kvnode import config
 from kvnode.protocol.annotations import ANNOTATIONS_PROTOCOL
 from kvnode.protocol.caches import MEMCACHED_DATABASE, budget_name, memcached_database_in
@@ -22,7 +23,7 @@ from kvnode.protocol.requests import ClusterReport
 def is_cache(client: Client) -> bool:
     """Whether the client's database is known to be a cache, which takes strong writes only."""
     try:
-        return client.db in caches_of(client.admin.status())
+        return client.db in caches_of(look(client))
     except KvError:
         return False
 

@@ -232,7 +232,7 @@ class Scaler:
 
     def _shows_up(self, client: Client, rack: str) -> str:
         deadline = self._clock() + SHOWS_UP_S
-        while not (node := candidate(client.admin.status(), rack)) and self._clock() < deadline:
+        while not (node := candidate(look(client), rack)) and self._clock() < deadline:
             self._sleep(LOOK_S)
         return node
 

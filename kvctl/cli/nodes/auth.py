@@ -279,6 +279,7 @@ def require_switched(cluster: Cluster) -> None:
     """Raise `Refused` while a running node of a local cluster answers with the old key."""
     from kvctl.credentials import CLUSTER_SECRET, load_key
     from kvctl.facts.health import reports_of
+    from kvctl.operate.look import look
     from kvctl.output import suggest
     from kvnode.auth.identities import key_text
     from kvnode.config.keystate import CLUSTER_KEY
@@ -287,7 +288,7 @@ def require_switched(cluster: Cluster) -> None:
         return
     wanted = key_text(load_key(cluster.keys.path / CLUSTER_SECRET).cluster)
     with cluster.client() as client:
-        reports = reports_of(client.admin.status())
+        reports = reports_of(look(client))
     for report in reports:
         if any(each.name == CLUSTER_KEY and each.value != wanted for each in report.settings):
             text = f"{report.id} still answers with the old key, and nobody could reach it"

@@ -263,6 +263,7 @@ def preset_name(given: str | None) -> str | None:
 def tell_preset(ctl: Ctl, cluster: Cluster, *, ready: bool) -> None:
     """Print the settings of the preset. Only a node knows which of them are overridden."""
     from kvctl.facts.health import reports_of
+    from kvctl.operate.look import look
 
     preset = PRESETS.get(cluster.spec.preset)
     if not preset:
@@ -272,7 +273,7 @@ def tell_preset(ctl: Ctl, cluster: Cluster, *, ready: bool) -> None:
         with suppress(KvError), cluster.client() as client:
             shown |= {
                 each.name: f"{each.value}{'' if each.source == 'preset' else ' (overridden)'}"
-                for report in reports_of(client.admin.status())
+                for report in reports_of(look(client))
                 for each in report.settings
             }
     settings = ", ".join(f"{name} = {shown[name].lower()}" for name in preset)
@@ -282,9 +283,10 @@ def tell_preset(ctl: Ctl, cluster: Cluster, *, ready: bool) -> None:
 def make_cache(ctl: Ctl, cluster: Cluster, db: int, budget: int) -> None:
     """Declare the cache of `--cache`. Raises `KvError`, also if its database holds keys."""
     from kvctl.operate.caches import declare_cache, declaring_risks
+    from kvctl.operate.look import look
 
     with cluster.client() as client:
-        report = client.admin.status()
+        report = look(client)
         if declaring_risks(client, report, db):
             text = f"the cluster runs, but database {db} holds keys, which a cache may evict"
             raise Refused(text, suggest("kvctl cache set {} {} --memcached", db, budget))
