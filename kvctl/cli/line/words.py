@@ -138,12 +138,12 @@ def byte_rate(text: str) -> int:
     return 0 if text == "none" else byte_count(text.removesuffix("/s"))
 
 
-def percentage(text: str) -> int:
-    """Read a whole percentage from 1 to 100: `20` or `20%`. Raises `Usage`."""
+def percentage(text: str, hint: str) -> int:
+    """Read a whole percentage from 1 to 100: `20` or `20%`. Raises `Usage`, with this hint."""
     with suppress(ValueError):
         if 1 <= (percent := int(text.removesuffix("%"))) <= 100:
             return percent
-    raise Usage(f"{text!r} is not a percentage from 1 to 100: write 20, or default")
+    raise Usage(f"{text!r} is not a percentage from 1 to 100: write 20, or default", hint)
 
 
 def per_second(text: str) -> int:

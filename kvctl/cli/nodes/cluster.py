@@ -391,7 +391,7 @@ def budget(
     from kvnode.protocol.orders import BUDGET
     from kvnode.protocol.requests import SetBudget
 
-    share = None if percent == DEFAULT else percentage(percent)
+    share = None if percent == DEFAULT else percentage(percent, "kvctl cluster budget -h")
     result = order_limit(ctl, BUDGET, SetBudget, share, field="percent", outside=True)
     _raise(result.problem("the change", "kvctl status; a budget needs version 0.4.0 on the node"))
 

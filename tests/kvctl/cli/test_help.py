@@ -99,3 +99,10 @@ def test_kvctl_alone_shows_five_commands_and_the_help_begins_with_them(capsys) -
     shown = [line.split()[1] for line in first.splitlines() if line.startswith("  kvctl")]
     assert shown == ["up", "put", "get", "dashboard", "down"]
     assert page(capsys, "--help").startswith(first)
+
+
+@pytest.mark.parametrize("percent", ["0", "101", "half"])
+def test_a_wrong_budget_names_its_help(kvctl, percent) -> None:
+    ran = kvctl("cluster", "budget", percent)
+    assert ran.code == 2
+    assert "from 1 to 100" in ran.errors and "kvctl cluster budget -h" in ran.errors
