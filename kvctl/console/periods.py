@@ -6,14 +6,14 @@ out is named. Never: blocks the console, or asks a node that is silent.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Generic, NamedTuple, TypeVar
 
 from kvctl.client.admin.history import ClusterHistory
 from kvctl.client.blocking import Client
 from kvctl.client.errors import KvError
-from kvctl.console.model.history import clock_offset_ms, joined, points_of
+from kvctl.console.model.history import breaks, clock_offset_ms, joined, points_of
 from kvctl.console.model.view import ClusterView, Point
 from kvctl.console.page import Page
 from kvctl.operate.diagnose import DETAILED_MEMBERS_MAX
@@ -113,9 +113,12 @@ class PlotPoints:
     def of(self, view: ClusterView, period: Period) -> list[Point]:
         """The points of a period, as far as they are known yet."""
         since_ms, until_ms = period.bounds(view.at_ms)
-        points = list(view.points)
+        live = view.points
+        stored: Sequence[Point] = ()
         self.problem = ""
-        if points and since_ms < points[0].at_ms and self._board.asker.target is not None:
-            points = joined(self._reader.read(view, period) or (), points)
+        is_incomplete = live and since_ms < max([live[0].at_ms, *breaks(live)])
+        if is_incomplete and self._board.asker.target is not None:
+            stored = self._reader.read(view, period) or ()
             self.problem = self._reader.problem
+        points = joined(stored, live)
         return [point for point in points if since_ms <= point.at_ms <= until_ms]

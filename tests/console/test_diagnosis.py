@@ -89,6 +89,19 @@ def test_points_add_up_the_nodes_and_follow_the_consoles_clock():
         assert [point.ops_s for point in joined(points, live)[-2:]] == rates
 
 
+def test_the_time_of_a_suspended_console_has_the_nodes_points_or_a_gap():
+    live = [Point(1_000 * second, ops_s=1, hints=0) for second in (1, 2, 3, 40, 41)]
+    stored = [Point(1_000 * second, hints=1_600) for second in range(4, 40, 2)]
+    for known, between in (
+        (stored, [1_600] * 18),
+        (stored[:3], [1_600] * 3 + [None]),
+        ([], [None]),
+    ):
+        assert [point.hints for point in joined(known, live)] == [0, 0, 0, *between, 0, 0]
+    seldom = [Point(30_000 * number, ops_s=1, hints=0) for number in range(4)]
+    assert joined([], seldom) == seldom
+
+
 def test_evidence_has_a_gap_where_nothing_was_measured():
     series = TimeSeries("n1", ((0, 2_000, 1), (2_000, 4_000, 2), (6_000, 8_000, 3)))
     assert line_of(series, "one", 0, 9_000).values == (1, 1, 2, 2, None, 3, 3)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
+from itertools import pairwise
 from statistics import median_low
 
 from msgspec.structs import replace
@@ -20,6 +21,8 @@ from kvnode.protocol.measurements import NodeSample
 
 CLOCK_ERROR_MS = 3_000
 """A smaller difference between two clocks may be the time that a poll took."""
+BREAK_MS = 8_000
+"""No poll takes so long."""
 
 
 def clock_offset_ms(view: ClusterView) -> int:
@@ -86,15 +89,41 @@ def _point(at_ms: int, nodes: Collection[Sequence[NodeSample]]) -> Point:
     )
 
 
+def breaks(live: Sequence[Point]) -> dict[int, int]:
+    """The end of each time in which the console did not poll, as after Ctrl-Z -> its beginning."""
+    times = list(pairwise(point.at_ms for point in live))
+    usual_ms = median_low([until_ms - since_ms for since_ms, until_ms in times] or [0])
+    least_ms = max(BREAK_MS, 3 * usual_ms)
+    return {until_ms: since_ms for since_ms, until_ms in times if until_ms - since_ms > least_ms}
+
+
+def _step_ms(stored: Sequence[Point]) -> int:
+    return stored[1].at_ms - stored[0].at_ms if len(stored) > 1 else 0
+
+
+def with_breaks_filled(stored: Sequence[Point], live: Sequence[Point]) -> list[Point]:
+    """The live points, with the stored ones in their breaks, or a gap where those are missing."""
+    missed = breaks(live)
+    points: list[Point] = []
+    for point in live:
+        if point.at_ms in missed:
+            inside = [each for each in stored if missed[point.at_ms] < each.at_ms < point.at_ms]
+            points += inside
+            if not inside or point.at_ms - inside[-1].at_ms > 2 * _step_ms(stored) + CLOCK_ERROR_MS:
+                points.append(Point(point.at_ms - 1))
+        points.append(point)
+    return points
+
+
 def joined(stored: Sequence[Point], live: Sequence[Point]) -> list[Point]:
     """The stored points up to the first live one that has rates, and the live ones from there."""
+    live = with_breaks_filled(stored, live)
     start_ms = next((point.at_ms for point in live if point.ops_s is not None), None)
     before = [point for point in stored if start_ms is None or point.at_ms < start_ms]
     if not before:
         return list(live)
     if start_ms is None:
         return [*before, *(point for point in live if point.at_ms > before[-1].at_ms)]
-    step_ms = stored[1].at_ms - stored[0].at_ms if len(stored) > 1 else 0
-    if start_ms - before[-1].at_ms > 2 * step_ms + CLOCK_ERROR_MS:
+    if start_ms - before[-1].at_ms > 2 * _step_ms(stored) + CLOCK_ERROR_MS:
         before.append(Point(start_ms - 1))
     return [*before, *(point for point in live if point.at_ms >= start_ms)]
