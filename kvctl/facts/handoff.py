@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from kvctl.facts.health import held_in
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.types import NodeId
 
@@ -47,12 +48,12 @@ def handoffs_after(
     waiting: Counter[NodeId] = Counter()
     unknown: Counter[NodeId] = Counter()
     delivered: Counter[NodeId] = Counter()
-    reachable: set[NodeId] = set()
+    kept = held_in(list(reports.values()))
+    reachable = {held.hints.owner for held in kept if held.hints.reachable}
     for holder, report in reports.items():
         last = earlier.get(holder)
         if report is not None:
             waiting.update({hints.owner: hints.count for hints in report.hints})
-            reachable.update(hints.owner for hints in report.hints if hints.reachable)
             delivered.update(_deliveries(last, report) if last is not None else {})
         elif last is not None:
             unknown.update({hints.owner: hints.count for hints in last.hints})

@@ -17,6 +17,7 @@ from collections.abc import Sequence
 import msgspec
 from msgspec import Struct
 
+from kvctl.facts.sickness import sickness_of
 from kvctl.output import natural_list
 from kvctl.output import size as size
 from kvnode.protocol.names import protocol_range
@@ -200,12 +201,21 @@ def up_of(cluster: ClusterReport) -> set[int]:
 
 def held(cluster: ClusterReport) -> list[Held]:
     """All hints that members keep, for each pair of keeper and owner."""
-    return [
-        Held(report.id, hints, max(0, report.wall_ms - hints.oldest_ms))
-        for report in reports_of(cluster)
-        for hints in report.hints
-        if hints.count
-    ]
+    return held_in(cluster.reports)
+
+
+def held_in(reports: Sequence[NodeReport | None]) -> list[Held]:
+    """The same in these reports. A keeper may take an owner for reachable that it only hears of, so
+    the measured links and disks count too, unless hints get through.
+    """
+    kept = [(r, hints) for r in filter(None, reports) for hints in r.hints if hints.count]
+    sickness = sickness_of(reports if kept else ())
+    found = []
+    for report, hints in kept:
+        is_stuck = not hints.per_s and sickness.blocks(report.id, hints.owner)
+        judged = msgspec.structs.replace(hints, reachable=False) if is_stuck else hints
+        found.append(Held(report.id, judged, max(0, report.wall_ms - hints.oldest_ms)))
+    return found
 
 
 def protocols(reports: Sequence[NodeReport | None]) -> str:

@@ -172,6 +172,12 @@ class ClusterSickness(Struct, frozen=True, dict=True):
         """Each disk, and each group of links."""
         return [*self.disks, *self.link_groups]
 
+    def blocks(self, sender: str, receiver: str) -> bool:
+        """Whether writes of one node get no answer in time from the other."""
+        return receiver in self.hanging or any(
+            not link.is_usable and {*link.ends} == {sender, receiver} for link in self.links
+        )
+
     def of_node(self, node: str) -> str:
         """What is wrong with a node itself, in two words. Empty for the end of a single bad link."""
         for disk in self.disks:

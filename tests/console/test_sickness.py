@@ -13,6 +13,7 @@ from kvctl.console.text.ringpicture import RingStyle, ring_lines, scale_text
 from kvctl.console.text.ringscene import RingScene
 from kvctl.console.widgets.tones import text_of
 from kvnode.core.placement.founding import found
+from kvnode.protocol.reports import HintsFor
 from kvnode.protocol.ring import Member
 from tests.harness.kvctl.reports import WALL, measured, report, sees
 
@@ -87,3 +88,24 @@ def test_timeouts_lower_the_share_of_successes_and_conflicts_do_not():
         n1={"uptime_ms": 6_000, "took": (75,), "counters": counters},
     )
     assert text(answer_lines(availability_of(busy), 80)).startswith(" READ-WRITE  traffic 75% ok ")
+
+
+ONE_WAY = {("n4", "n2"): DEAD, ("n2", "n4"): {"unconfirmed_ms": 9_000}}
+
+
+@pytest.mark.parametrize(
+    ("links", "changed", "end"),
+    [
+        (ONE_WAY, {}, "when n4 can be reached"),
+        ({}, {"n4": {"commit_wait_ms": 8_000}}, "when n4 can be reached"),
+        (both_ways("n1", "n4", DEAD), {}, "delivery is starting"),
+    ],
+)
+def test_no_delivery_is_announced_across_a_dead_link_or_to_a_hanging_disk(links, changed, end):
+    view = viewed(links, n2={"hints": (HintsFor("n4", 6, 0, WALL, 0, 0.0, True),)}, **changed)
+    assert [each.heals for each in troubles_of(view, WALL) if each.key == "hints n4"] == [end]
+    assert view.handoffs[0].reachable == (end == "delivery is starting")
+
+
+def test_the_troubles_name_the_direction_of_a_link():
+    assert troubles_of(viewed(ONE_WAY), WALL)[0].what == "the link from n2 to n4 is dead one way"
