@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from kvctl.local.cluster import Cluster
+from kvctl.local.faultlog import ACTIVE, Fault
 from kvnode.protocol import events
 from kvnode.protocol.eventtype import EventType
 from kvnode.protocol.legacy.events import parse_event
@@ -45,6 +46,18 @@ def ended(cluster: Cluster) -> dict[str, str]:
 def ended_by_fault(cluster: Cluster, name: str) -> bool:
     """Whether an injected fault has ended this node, which has no process."""
     return _logged_stop(cluster, name) is events.NODE_FAILED_BY_FAULT
+
+
+def ending_faults(cluster: Cluster) -> list[Fault]:
+    """A fault for each node that one inside it has ended. It lasts until the node is started, and
+    its id is the node's name, which `fault heal` takes.
+    """
+    return [
+        Fault(id=node, target=node, kind="ended", since=since_ms, expires=None, state=ACTIVE)
+        for node in ended(cluster)
+        if ended_by_fault(cluster, node)
+        for _, since_ms in [cluster.end_of(node) or ("", 0)]
+    ]
 
 
 def _logged_stop(cluster: Cluster, name: str) -> EventType | None:

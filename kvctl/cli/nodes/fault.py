@@ -172,11 +172,13 @@ PROCEDURES: dict[str, Callable[..., None]] = {
 
 def ls(ctl: Ctl, name: ClusterName = None) -> None:
     """List the active faults."""
+    from kvctl.local.ends import ending_faults
     from kvctl.operate.nodefaults import gather
     from kvctl.render.faults import faults_view, of_nodes, of_process
 
     cluster = local_cluster(ctl, name)
-    found = [] if cluster is None else [of_process(fault) for fault in cluster.faults().faults]
+    local = [] if cluster is None else [*cluster.faults().faults, *ending_faults(cluster)]
+    found = [of_process(fault) for fault in local]
     try:
         client = nodefault.client_of(ctl, name)
         told = gather(

@@ -55,20 +55,20 @@ def _note_ended(ctl: Ctl, cluster: Cluster) -> None:
 
 def _heal_processes(cluster: Cluster, wanted: str | None) -> list[Listed]:
     """End this fault of a process, or those of this node, or all. Returns what was ended."""
+    from msgspec.structs import replace
+
     from kvctl.client.errors import LaunchFailed
     from kvctl.local import procfaults
-    from kvctl.local.ends import ended, ended_by_fault
-    from kvctl.local.faultlog import Fault
+    from kvctl.local.ends import ending_faults
     from kvctl.render.faults import HEALED, of_process
 
     healed = [f for f in cluster.faults().faults if wanted in (None, f.id, f.target)]
     for each in healed:
         procfaults.heal(cluster, each.id)
-    for node in ended(cluster):
-        if wanted in (None, node) and ended_by_fault(cluster, node):
-            _, since = cluster.end_of(node) or ("", 0)
-            procfaults.start(cluster, node)
-            healed.append(Fault(id="-", target=node, kind="ended", since=since, expires=None))
+    for each in ending_faults(cluster):
+        if wanted in (None, each.target):
+            procfaults.start(cluster, each.target)
+            healed.append(replace(each, id="-"))
     for each in healed:
         process = cluster.process(each.target)
         if process is None:

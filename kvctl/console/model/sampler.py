@@ -343,6 +343,7 @@ class Poller:
     def _local(self) -> tuple[tuple[NodeProcess, ...], tuple[Listed, ...]]:
         """List the processes of a local cluster and their faults."""
         from kvctl.local import processes
+        from kvctl.local.ends import ending_faults
         from kvctl.render.faults import of_process
 
         if self._cluster is None:
@@ -359,7 +360,9 @@ class Poller:
             found.append(NodeProcess(node.name, state, process.pid, processes.cpu_ms(process.pid)))
         faults: tuple[Listed, ...] = ()
         with suppress(OSError, msgspec.MsgspecError):
-            faults = tuple(of_process(fault) for fault in cluster.faults().faults)
+            is_any_gone = any(process.state == GONE for process in found)
+            ending = ending_faults(cluster) if is_any_gone else ()
+            faults = tuple(map(of_process, (*cluster.faults().faults, *ending)))
         return tuple(found), faults
 
     def _acts(self) -> list[m.Event]:

@@ -11,6 +11,7 @@ import subprocess
 import sys
 import time
 import traceback
+from contextlib import closing
 from pathlib import Path
 
 import msgspec
@@ -20,7 +21,9 @@ import pytest
 from kvctl import Client
 from kvctl.client.endpoints import Endpoints, raise_if_stopped
 from kvctl.client.errors import NoEndpoint
+from kvctl.console.model.sampler import Poller
 from kvctl.local import processes
+from kvctl.local.cluster import load
 from kvctl.local.processes import Process
 from kvnode.protocol.events import (
     NODE_FAILED_BY_FAULT,
@@ -122,7 +125,7 @@ def test_faults_from_kill_to_wipe(kvctl: Kvctl) -> None:
     )
 
 
-def test_a_node_that_a_fault_ended_says_why_and_is_healed(kvctl: Kvctl) -> None:
+def test_a_node_that_a_fault_ended_says_why_and_is_healed(kvctl: Kvctl, monkeypatch) -> None:
     """`status`, `check` and `events` quote it, and `fault heal NODE` starts it again. What was done to
     another node stays.
     """
@@ -140,6 +143,12 @@ def test_a_node_that_a_fault_ended_says_why_and_is_healed(kvctl: Kvctl) -> None:
     failure = NODE_FAILED_BY_FAULT(operation="write", error=why)
     assert PROCESS_ENDED(node="n1", reason=logged_text(failure)).text in events
     assert PROCESS_PAUSED(node="n2").text in events
+
+    assert "n1 n1 ended" in kvctl("fault", "ls", "-o", "{id} {target} {kind}").text
+    monkeypatch.setenv("KVCTL_HOME", str(kvctl.home))
+    local = load("local")
+    with closing(Poller([local.node("n3").address], local)) as poller:
+        assert ("n1", "ended") in [(fault.id, fault.kind) for fault in poller.poll()[0].faults]
 
     healed = kvctl("fault", "heal", "n1", "-o", "json")
     assert [fault["target"] for fault in healed.json["faults"]] == ["n1"]
