@@ -25,18 +25,23 @@ from kvctl.facts.ordernotes import order_notes
 from kvctl.facts.quorums import Quorums, side_text
 from kvctl.facts.roots import DIFFERING, EQUAL
 from kvctl.facts.rules import FAIL, OK, Finding, findings
+from kvctl.facts.shape import progress
 from kvctl.facts.thresholds import wrong_clocks
 from kvctl.output import natural_key
 from kvctl.render.faults import Listed
+from kvnode.config import FAULT_FOR_MS_MAX
 from kvnode.protocol.faultkinds import LINKS, PARTITION, SLOW_DISK
 from kvnode.protocol.orders import LIMITS
 from kvnode.protocol.reports import NodeReport
+from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.ring import Ring
 
 CRITICAL, DEGRADED, NOTE = "CRITICAL", "DEGRADED", "NOTE"
 LEVELS = (CRITICAL, DEGRADED, NOTE)
 HINT_OWNERS_MAX = 2
 """How many owners have a line of their own for the hints that wait for them."""
+UNTIL_HEALED_MS = FAULT_FOR_MS_MAX - 3_600_000
+"""A fault with more time left was given the longest time there is, to last until it is healed."""
 ANY_MAY_FAIL = "any one node may fail"
 STATE_WORDS = {DOWN: "down", SUSPECT: "suspected"}
 WORDING = {
@@ -191,6 +196,8 @@ def _rows_of(finding: Finding, view: ClusterView, now_ms: int) -> list[Trouble]:
     elif finding.rule == "network":
         rows += _sides(view, now_ms)
         rows += _links(view, now_ms)
+    elif finding.rule == "ring agreed" and finding.state != FAIL and view.ring is not None:
+        heals = _end_of_change(cluster_report(view.ring, view.sample))
     elif finding.rule == "commits":
         rows += _disks(view, now_ms)
     elif finding.rule == "r and w available" and finding.state != FAIL:
@@ -232,6 +239,18 @@ def _rows_of(finding: Finding, view: ClusterView, now_ms: int) -> list[Trouble]:
             )
         ]
     return [replace(row, level=level, advice=finding.next) for row in rows]
+
+
+def _end_of_change(cluster: ClusterReport) -> str:
+    """Say when a change of members ends, on which all nodes agree already."""
+    if not cluster.ring.moves:
+        return f"when {node_list(cluster.ring.leaving)} has left"
+    way = progress(cluster)
+    if way.waiting:
+        return "when the moves can go on"
+    if way.left_ms is None:
+        return "when the moves are done"
+    return f"in about {span(way.left_ms + 999)}"
 
 
 def _orders(notes: list[Finding]) -> Iterator[Trouble]:
@@ -294,6 +313,8 @@ def end_text(fault: Listed, now_ms: int) -> str:
     """Say when a fault ends."""
     if fault.expires is None:
         return "when you heal it"
+    if fault.expires - now_ms > UNTIL_HEALED_MS:
+        return "when healed, or in a day"
     return f"in {span(max(0, fault.expires - now_ms) + 999)}"
 
 
