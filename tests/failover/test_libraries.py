@@ -24,6 +24,8 @@ from tests.failover.manual import block_of
 LIBRARIES = Path(sys.prefix) / "failover"
 FAULTS = {"stop": (), "kill": (), "pause": (), "partition": (), "delay": (2,), "slow_disk": (20,)}
 """Each method of the fixture, and its amount."""
+SICK = "delay", "slow_disk"
+"""The node serves some requests until it is passed over, so any pop until then may be its last."""
 WITHIN_S = 60
 PREFETCHED = 6
 """A job that is being popped is at most so far ahead of the last one that has run."""
@@ -123,9 +125,15 @@ def test_an_application_goes_on_during_each_fault_of_the_named_node(name, nodes,
         popped = set()
         for fault, amount in FAULTS.items():
             getattr(running, fault)(named := running.named_node(), *amount)
-            last_done = max(noted("done"), default=0)
-            popped.update(range(last_done - library.pops, last_done + PREFETCHED + 1))
-            print(f"{name}: ten more {goes_on():.1f} s after the {fault} of {named}")
+            first = last = max(noted("done"), default=0)
+            if fault in SICK:
+                assert eventually(
+                    lambda sick=named: running.named_node() not in (sick, None), WITHIN_S
+                )
+                last = max(noted("done"), default=0)
+            popped.update(range(first - library.pops, last + PREFETCHED + 1))
+            moment = f"switch for the {fault}" if fault in SICK else fault
+            print(f"{name}: ten more {goes_on():.1f} s after the {moment} of {named}")
             running.heal()
             goes_on()
         (folder / "enough").touch()
