@@ -420,7 +420,8 @@ def _away(row: NodeRow, now_ms: int) -> Trouble:
     command: tuple[str, ...] = ()
     why = _silence(row, now_ms)
     if fault is not None:
-        why = f"fault {fault.id}: {fault_name(fault.kind)}; {why}"
+        if fault.id != row.id:  # Otherwise the fault has ended it, and its last words say which.
+            why = f"fault {fault.id}: {fault_name(fault.kind)}; {why}"
         heals, command = end_text(fault, now_ms), ("fault", "heal", fault.id)
     elif gone:
         heals, command = "when you start it", ("node", "start", row.id)

@@ -167,7 +167,11 @@ def _costliest(label: ClientLabel, samples: list[NodeSample]) -> tuple[str, floa
     scans_ms = sum(figures.rows for figures in own) * config.ROW_WORK_US / 1_000
     if scan and 2 * scans_ms >= sum(map(_work_ms, own)):
         return scan, 0
-    slowest = Counter(s.slowest.command for s in samples if s.slowest and s.slowest.client == label)
+    slowest = Counter(
+        sample.slowest.command.decode(errors="replace")
+        for sample in samples
+        if sample.slowest and sample.slowest.client == label
+    )
     return (slowest or commands).most_common(1)[0][0], 0
 
 
