@@ -20,8 +20,8 @@ from typing import Protocol, cast
 
 from kvnode import config
 from kvnode.auth.roles import REDIS, SENTINEL
-from kvnode.fronts.ports.clients import PortClient
-from kvnode.fronts.ports.ports import MARK, Ports
+from kvnode.fronts.ports.clients import PortClient, client_name
+from kvnode.fronts.ports.ports import Ports
 from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.fronts.redis.sentinel.commands import Sentinel
 from kvnode.fronts.redis.sentinel.connection import SentinelConnection
@@ -29,7 +29,7 @@ from kvnode.protocol.liveness import Named
 from kvnode.protocol.messages import Message
 from kvnode.protocol.notifications import Publication, Push, Topic, TopicKind
 from kvnode.protocol.redis.patterns import matches
-from kvnode.protocol.types import EVENTUAL, ClientId, Millis, NodeId
+from kvnode.protocol.types import EVENTUAL, Millis, NodeId
 
 
 class NamingState(Protocol):
@@ -83,7 +83,7 @@ class Failover:
 
     def on_unserved(self, number: int) -> None:
         """A Redis connection gets an error that another node might not give."""
-        client = self._ports.clients.get(ClientId(MARK + b"%d" % number))
+        client = self._ports.clients.get(client_name(number))
         if client is not None and (self.naming.cut_off or self.naming.is_passed_over):
             self._end(client)
 

@@ -8,9 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from kvnode import config
 from kvnode.core.metering.instruments import ClientDirectory, Presence
-from kvnode.fronts.ports.clients import PortClient
+from kvnode.fronts.ports.clients import label_of
 from kvnode.protocol.activity import ClientLabel
 from kvnode.protocol.types import Millis
 from kvnode.shell.doors import Doors
@@ -62,12 +61,3 @@ class ConnectedClients(ClientDirectory):
                 yield line.sender[0]
         if self._doors is not None:
             yield from map(label_of, self._doors.clients.values())
-
-
-def label_of(guest: PortClient) -> ClientLabel:
-    """Who is at the other end of a connection to a protocol port."""
-    connection = guest.desk.connection
-    name = connection.name or connection.library.get(b"lib-name", b"")
-    login = getattr(connection, "login", None)
-    user = login.identity.name if login is not None and login.identity is not None else ""
-    return ClientLabel(guest.port.protocol, guest.peer[0], name[: config.CLIENT_NAME_BYTES], user)

@@ -17,6 +17,7 @@ from typing import cast
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.core.state.local import Local
 from kvnode.fronts.common.connection import Connection
 from kvnode.fronts.common.desk import Tell
 from kvnode.fronts.failover import Failover
@@ -183,10 +184,10 @@ class TcpSockets:
 class Doors(Ports):
     """The ports of a node on real sockets."""
 
-    def __init__(self, rng: Random, tell: Tell, admit: Admit | None = None) -> None:
+    def __init__(self, local: Local, rng: Random, tell: Tell, admit: Admit | None = None) -> None:
         """`admit` is given on a node with keys."""
         self.tcp = TcpSockets(admit, lambda warning: self.warnings.append(warning))
-        super().__init__(self.tcp, rng, tell)
+        super().__init__(local, self.tcp, rng, tell)
         self.descriptors = self.tcp.descriptors
         self.tally = Tally()
         self.failover: Failover | None = None

@@ -25,7 +25,7 @@ from kvnode.core.liveness.naming import Naming
 from kvnode.core.node import Node
 from kvnode.core.state.outbox import Turn
 from kvnode.core.topology.negotiation import RANGES
-from kvnode.fronts.ports.ports import MARK
+from kvnode.fronts.ports.clients import MARK
 from kvnode.protocol import events
 from kvnode.protocol.eventtype import Occurrence
 from kvnode.protocol.messages import Event, Message
@@ -81,8 +81,6 @@ class Loop:
         self._look_at_engine = 0.0
         self._wake_at: Millis = 0.0
         self._doors = doors
-        if doors is not None:
-            doors.attach(self._local)
         self._closing: Sized = () if doors is None else doors.closing.connections
         self._local.activity.directory = ConnectedClients(self._sockets, doors)
         self._monitor = monitor

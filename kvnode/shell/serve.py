@@ -39,7 +39,7 @@ from kvnode.fronts.failover import Failover
 from kvnode.fronts.memcached.about import node_stats
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.memcached.guarded import GuardedMemcached
-from kvnode.fronts.ports.ports import MARK
+from kvnode.fronts.ports.clients import client_name
 from kvnode.fronts.protocols import FUNCTIONS, SERVICES
 from kvnode.fronts.redis.about import About
 from kvnode.fronts.redis.cluster import Guide
@@ -53,7 +53,7 @@ from kvnode.protocol.messages import Event
 from kvnode.protocol.reports import Setting
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.topology import Founder
-from kvnode.protocol.types import MODES, ClientId
+from kvnode.protocol.types import MODES
 from kvnode.shell.audit import AuditTrail
 from kvnode.shell.destructive import DestructiveCommands
 from kvnode.shell.doors import Doors
@@ -316,7 +316,7 @@ def open_doors(
         slow=node.local.activity.slow_log.entries,
     )
     about.errors.on_unsupported = lambda command, number: node.local.unsupported.note(
-        command, ClientId(MARK + b"%d" % number)
+        command, client_name(number)
     )
     about.budget_of = node.local.caches.budget_of
     rng = random.Random(secrets.randbits(64))
@@ -324,7 +324,7 @@ def open_doors(
 
     def tell(connection: Connection, ask: Ask) -> Reply:
         if destructive is not None and ask.name in (FLUSH_BEGINS, FLUSH_ENDS):
-            destructive.on_flush(ClientId(MARK + b"%d" % connection.number), ask)
+            destructive.on_flush(client_name(connection.number), ask)
         if ask.name == b"STATS":
             connections = len(doors.visitors)
             return node_stats(
@@ -332,7 +332,7 @@ def open_doors(
             )
         return about.tell(ask, connection.number)
 
-    doors: Doors = Doors(rng, tell, admit)
+    doors: Doors = Doors(node.local, rng, tell, admit)
     if naming is not None:
         speaker = GuardedSentinel if security else SentinelConnection
         spoken["sentinel"] = partial(speaker, sentinel=wire_sentinel(node, naming, doors, about))

@@ -31,7 +31,7 @@ from kvnode.core.state.outbox import Sends
 from kvnode.core.topology.negotiation import Negotiation
 from kvnode.core.topology.speakers import TO_CALLERS, Speakers
 from kvnode.fronts.common.oversized import OversizedNative
-from kvnode.fronts.ports.ports import MARK, SHARED
+from kvnode.fronts.ports.clients import MARK, SHARED
 from kvnode.net.dialer import Dialer, new_dealer, tune
 from kvnode.net.resolver import Resolver, look_up
 from kvnode.protocol import causes

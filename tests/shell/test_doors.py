@@ -22,14 +22,13 @@ from kvnode import config
 from kvnode.core.functions.packing import pack_reply
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.memcached.tally import Tally
-from kvnode.fronts.ports.clients import IN
-from kvnode.fronts.ports.ports import SHARED
+from kvnode.fronts.ports.clients import IN, SHARED
 from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.protocol.messages import Error, Failed, Get, Got, Transact, Written
 from kvnode.shell.doors import Doors
 from kvnode.shell.serve import told_door
 from tests.conftest import eventually
-from tests.harness.core.hand import blob, version
+from tests.harness.core.hand import Hand, blob, ring_of, version
 from tests.harness.fronts.redis_server import pack_command
 from tools.live.procs import free_ports
 
@@ -88,10 +87,15 @@ def read_all(doors: Doors, client: socket.socket) -> list[object]:
     raise AssertionError("the node does not hang up")
 
 
+def new_doors(tell=lambda connection, ask: None) -> Doors:
+    """The ports of a node that takes no turn: the test answers in its place."""
+    return Doors(Hand(ring_of("n1", n=1)).node.local, Random(1), tell)
+
+
 @pytest.fixture
 def visited() -> Iterator[tuple[Doors, socket.socket]]:
     """A Redis door and its client, between which the kernel holds little."""
-    doors = Doors(Random(1), lambda connection, ask: None)
+    doors = new_doors()
     doors.open("redis", "127.0.0.1", 0, RedisConnection)
     (listener,) = doors.tcp.listeners.values()
     with closing(doors), socket.socket() as client:
@@ -201,7 +205,7 @@ def test_gets_are_no_list_where_the_connection_gives_them_another_meaning(state)
 def test_a_client_that_does_not_read_is_named_and_disconnected() -> None:
     """Until then it counts as a connection, and its commands are counted."""
     (port,) = free_ports(1)
-    doors = Doors(Random(1), lambda connection, ask: None)
+    doors = new_doors()
     doors.open("redis", "127.0.0.1", port, RedisConnection)
     with socket.create_connection(("127.0.0.1", port), 10) as client:
         client.setblocking(False)
@@ -229,7 +233,7 @@ def test_commands_that_were_received_are_carried_out_after_their_client_has_gone
     """The first reply finds the connection reset. The commands behind it wait for their key."""
     monkeypatch.setattr(selectors, "DefaultSelector", selector)
     (port,) = free_ports(1)
-    doors = Doors(Random(1), lambda connection, ask: None)
+    doors = new_doors()
     doors.open("memcached", "127.0.0.1", port, lambda n: MemcachedConnection(n, Tally()))
     with socket.create_connection(("127.0.0.1", port), 10) as client:
         client.sendall(b"set n 0 0 1\r\n0\r\n" + b"gats 0 n\r\n" + b"incr n 1 noreply\r\n" * 49)
@@ -259,7 +263,7 @@ def test_a_door_listens_on_either_family_and_probes_silent_clients(host: str, di
     if ":" in host and not socket.has_dualstack_ipv6():
         pytest.skip("this machine has no IPv6")
     (port,) = free_ports(1)
-    doors = Doors(Random(1), lambda connection, ask: None)
+    doors = new_doors()
     doors.open("redis", host, port, RedisConnection)
     with socket.create_connection((dialled, port), 10) as client:
         client.sendall(b"PING\r\n")
@@ -273,7 +277,7 @@ def test_a_door_listens_on_either_family_and_probes_silent_clients(host: str, di
 def test_a_bug_in_a_front_door_costs_one_connection() -> None:
     """It stopped the node, and the client's next try the next node."""
     (port,) = free_ports(1)
-    doors = Doors(Random(1), lambda connection, ask: 1 // 0)
+    doors = new_doors(lambda connection, ask: 1 // 0)
     doors.open("redis", "127.0.0.1", port, RedisConnection)
     with socket.create_connection(("127.0.0.1", port), 10) as client:
         client.sendall(b"TIME\r\n")

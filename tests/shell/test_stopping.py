@@ -8,7 +8,7 @@ import pytest
 
 from kvnode import config
 from kvnode.core.admission.stopping import Stopping
-from kvnode.fronts.ports.ports import MARK
+from kvnode.fronts.ports.clients import MARK
 from kvnode.protocol import messages as m
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import STRONG

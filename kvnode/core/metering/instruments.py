@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from enum import IntEnum
 from typing import NamedTuple, Protocol
 
+from kvnode.core.metering.counts import ClientUsage
 from kvnode.core.metering.record import RequestRecord
 from kvnode.protocol.activity import ClientLabel, ProcessPause, SlowRequest
 from kvnode.protocol.history import AskHistory, ProbeReply
@@ -82,6 +83,10 @@ class Instruments:
 
     def on_request(self, record: RequestRecord) -> None:
         """A metered request is answered."""
+
+    def usage_of(self, client: ClientLabel) -> ClientUsage:
+        """Where the commands and replies of a client are counted."""
+        return ClientUsage()
 
     def on_items(self, client: Address, operation: str, rows: int = 0, deletes: int = 0) -> None:
         """A service has scanned or deleted items for a client."""

@@ -7,7 +7,7 @@ too. Never: refuses a read, or a command that names other keys only. A script wi
     DEL jobs                already on its way, and would delete what nobody has read
 
 The barrier stands until the connection has parsed all that it had received when the error left. The
-port withholds that error until the client has stopped sending (`ports/ports.py`).
+port withholds that error until the client has stopped sending (`ports/withholding.py`).
 """
 
 from __future__ import annotations

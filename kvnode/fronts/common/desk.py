@@ -96,6 +96,9 @@ class Desk:
         tell: Tell,
         lookups: Lookups | None = None,
         oversized: Oversized | None = None,
+        *,
+        paged_keys: Container[bytes] = (),
+        largest_pair_bytes: Callable[[], int] = lambda: 1,
     ) -> None:
         self._oversized = oversized or Oversized()
         self._lookups = lookups or Lookups()
@@ -107,9 +110,9 @@ class Desk:
         """Request id -> the question, and its reply if that is known already."""
         self._held: deque[m.Message] = deque()
         """Messages of `_asked` that have not gone to the node yet."""
-        self.paged_keys: Container[bytes] = ()
+        self.paged_keys = paged_keys
         """Keys that the node expects to have large collections."""
-        self.largest_pair_bytes: Callable[[], int] = lambda: 1
+        self.largest_pair_bytes = largest_pair_bytes
         self._remembers = False
         """Whether the node is asked how each request went, since the first KV.STORY."""
         self._story: m.Story | None = None

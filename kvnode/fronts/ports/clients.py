@@ -1,6 +1,6 @@
 """The state of one port, and of one connection to it.
 
-Promises: a connection's bytes are counted at its port. Never: reads or writes a socket (`ports.py` does).
+Promises: a connection's bytes are counted at its port. Never: reads or writes a socket.
 """
 
 from __future__ import annotations
@@ -9,16 +9,21 @@ from collections.abc import Callable
 from typing import Protocol, final
 
 from kvnode import config
-from kvnode.core.metering.counts import PortCounts
+from kvnode.core.metering.counts import DOOR_PREFIX, PortCounts
 from kvnode.fronts.common.connection import Connection, Visitor
 from kvnode.fronts.common.desk import Desk
 from kvnode.fronts.common.lookups import Lookups
 from kvnode.fronts.ports.fanout import ChunkQueue
+from kvnode.protocol.activity import ClientLabel
 from kvnode.protocol.messages import DoorView
 from kvnode.protocol.types import ClientId, Millis
 
 IN, OUT = 1, 2
 """The events of a socket: the same numbers as in `selectors`, and as ZeroMQ's POLLIN and POLLOUT."""
+MARK = DOOR_PREFIX
+"""What the names of these clients begin with. ZeroMQ's names begin with a zero byte."""
+SHARED = ClientId(MARK + b"0")
+"""The name under which the lone commands of all connections are asked, one list in each turn."""
 Endpoint = tuple[str, int]
 """A host and a port."""
 
@@ -33,6 +38,11 @@ class Socket(Protocol):
 
     def send(self, data: bytes | bytearray, /) -> int:
         """Hand over as many bytes as there is room for, and return their number."""
+
+
+def client_name(number: int) -> ClientId:
+    """The name by which the node knows the connection with this number."""
+    return ClientId(MARK + b"%d" % number)
 
 
 def address_text(host: str, port: int) -> str:
@@ -92,9 +102,9 @@ class PortClient:
     """One connection."""
 
     __slots__ = (
-        "backlog", "barred", "closes", "desk", "early_bytes", "ended", "events", "heard_at", "input_bytes",
-        "moved_at", "name", "out", "overdue_bytes", "paused", "peer", "port", "progress_at", "queue",
-        "since", "socket", "throttled", "unread_ms", "usage", "withheld",
+        "backlog", "barred", "closed", "closes", "desk", "early_bytes", "ended", "events", "heard_at",
+        "input_bytes", "moved_at", "name", "out", "overdue_bytes", "paused", "peer", "port", "progress_at",
+        "queue", "since", "socket", "throttled", "unread_ms", "usage", "withheld",
     )  # fmt: skip
 
     def __init__(
@@ -149,6 +159,8 @@ class PortClient:
         """Whether the client has closed its side, or the connection is closed."""
         self.closes = False
         """Whether the connection ends once the replies have left."""
+        self.closed = False
+        """Whether it has ended. Its socket may still linger (`closing.py`)."""
 
     @property
     def changes(self) -> bool:
@@ -192,3 +204,12 @@ class PortClient:
             idle_ms=int(max(0, now - self.moved_at)),
             unsent_bytes=self.unsent,
         )
+
+
+def label_of(client: PortClient) -> ClientLabel:
+    """Who is at the other end of a connection to a protocol port."""
+    connection = client.desk.connection
+    name = connection.name or connection.library.get(b"lib-name", b"")
+    login = getattr(connection, "login", None)
+    user = login.identity.name if login is not None and login.identity is not None else ""
+    return ClientLabel(client.port.protocol, client.peer[0], name[: config.CLIENT_NAME_BYTES], user)

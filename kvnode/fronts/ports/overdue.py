@@ -68,6 +68,10 @@ class OverdueInput:
             if is_over or not (client.early_bytes > 0 or _has_work(client)):
                 del self.interrupted[client]
 
+    def forget(self, client: PortClient) -> None:
+        """A connection is closed."""
+        self.interrupted.pop(client, None)
+
     def presence(self, client: PortClient, rid: int) -> Presence:
         """Whether a client still waits for a request, by a look at its socket."""
         if client not in self.interrupted:

@@ -18,19 +18,20 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.core.metering.counts import ClientUsage
 from kvnode.core.metering.instruments import Instruments, TimeSpent
 from kvnode.core.metering.record import RequestRecord
 from kvnode.core.node import Node
 from kvnode.core.state.budget import Background
+from kvnode.fronts.ports.clients import label_of
 from kvnode.protocol import causes, events
-from kvnode.protocol.activity import ProcessPause, SlowRequest
+from kvnode.protocol.activity import ClientLabel, ProcessPause, SlowRequest
 from kvnode.protocol.checks import unheard_peers
 from kvnode.protocol.history import AskHistory, HistoryRows, ProbeReply
 from kvnode.protocol.measurements import COUNTERS, LinkFigures, NodeSample
 from kvnode.protocol.messages import Failed, NodeReport
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import Address, Millis, NodeId
-from kvnode.shell.clients import label_of
 from kvnode.shell.history import summaries
 from kvnode.shell.history.archive import Archive, HistoryRead, is_wanted, sample_record, sample_rows
 from kvnode.shell.history.cgroup import CpuThrottling
@@ -103,8 +104,6 @@ class Recorder(Instruments):
         self._problems: set[str] = set()
         node.local.activity.instruments = self
         transport.on_failed = self._traffic.on_failed
-        if transport.doors is not None:
-            transport.doors.usage_of = lambda guest: self._traffic.usage_of(label_of(guest))
 
     def start(self) -> None:
         """Start the threads."""
@@ -119,6 +118,10 @@ class Recorder(Instruments):
         self.archive.close(failed=failed)
 
     # ---- what the core tells and asks ------------------------------------------------------
+
+    def usage_of(self, client: ClientLabel) -> ClientUsage:
+        """Where a client is counted until the next sample."""
+        return self._traffic.usage_of(client)
 
     def on_request(self, record: RequestRecord) -> None:
         """Count it for its client, its key and its command."""

@@ -84,8 +84,7 @@ class SimDoor:
         """A boot begins. With `naming` it has a Sentinel port."""
         self._local = local
         self._sockets = SimSockets(cost, self._wake)
-        self.ports = Ports(self._sockets, self._rng, _tell)
-        self.ports.attach(local)
+        self.ports = Ports(local, self._sockets, self._rng, _tell)
         local.activity.directory = PortDirectory(self.ports)
         machines: dict[str, Callable[[int], Connection]] = {
             "redis": RedisConnection,

@@ -22,7 +22,7 @@ from kvnode.core.state.outbox import Sends, Turn
 from kvnode.core.topology.heldring import held_ring
 from kvnode.core.topology.speakers import TO_CALLERS, Speakers
 from kvnode.fronts.dynamodb.service import TableService
-from kvnode.fronts.ports.ports import MARK
+from kvnode.fronts.ports.clients import MARK
 from kvnode.fronts.protocols import FUNCTIONS, SERVICES
 from kvnode.protocol.codec import MEMBER_PROTOCOL, NODE, OLDEST_PROTOCOL, Decoder, encode_batches
 from kvnode.protocol.messages import CONTROL, Get, Message, NodeReport, Put

@@ -9,7 +9,7 @@ from contextlib import ExitStack, suppress
 from random import Random
 
 from kvnode.core.driver import Driver
-from kvnode.fronts.ports.ports import MARK
+from kvnode.fronts.ports.clients import MARK
 from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.shell.doors import Doors
 from tests.harness.core.hand import WALL, Hand, ring_of
@@ -21,8 +21,7 @@ class ServedNode(ExitStack):
     def __init__(self) -> None:
         super().__init__()
         self.hand = Hand(ring_of("n1", n=1))
-        self.doors = Doors(Random(1), lambda connection, ask: None)
-        self.doors.attach(self.hand.node.local)
+        self.doors = Doors(self.hand.node.local, Random(1), lambda connection, ask: None)
         self.callback(self.doors.close)
         self.use_port("redis", RedisConnection)
         self.driver = Driver(self.hand.node, self, self, self._look)

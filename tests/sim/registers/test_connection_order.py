@@ -74,7 +74,7 @@ def test_a_bulk_loader_can_do_without_the_order(order, transactions) -> None:
     world = world_of(3)
     wire = world.node("n1").door.connect()
     wire.send([(b"DEL", b"first")], lambda _: None)  # the others arrive while this is under way
-    world.run_until(lambda: world.node("n1").door.ports.counts["redis"].total)
+    world.run_until(lambda: world.node("n1").door.ports.ports["redis"].counts.total)
 
     told = send(wire, f"KV.ORDER {order}", *(f"SET k{n} v" for n in range(20)), "KV.ORDER")
     world.run(500)

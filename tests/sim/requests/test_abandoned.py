@@ -124,7 +124,7 @@ def test_without_room_to_read_ahead_the_close_is_still_found_before_a_large_writ
     world, monkeypatch
 ):
     monkeypatch.setattr(config, "ABANDONED_WRITE_MS", 0)  # a stall gives no further room
-    world.node("n1").door.ports._read_ahead_room = 0
+    world.node("n1").door.ports._withholding._read_ahead_room = 0
     wire = connected(world)
 
     def client():
