@@ -86,8 +86,8 @@ class ScriptResult(Struct, array_like=True, omit_defaults=True, gc=False):
     messages: tuple[tuple[int, Publication], ...] = ()
     """What it would publish, each with the number of its step."""
     missing_keys: tuple[bytes, ...] = ()
-    """Undeclared keys that a script has used, and that the job lacks. The result counts only if
-    they have no value."""
+    """Undeclared keys that a script has used, and that the job lacks. If there are any, the run is
+    discarded."""
     missing_pages: dict[bytes, bytes] | None = None
     """Key -> digest. If any page is missing, nothing else of this result counts."""
     refusal: Problem | None = None
@@ -105,8 +105,6 @@ class ScriptResult(Struct, array_like=True, omit_defaults=True, gc=False):
     """What the changes do to lists and streams."""
     memory: int = 0
     """The size of the pages that it has read or asked for, with that of their elements as objects."""
-    cut_short: bool = False
-    """Whether commands were refused, because too many followed a missing key. Then it never counts."""
 
 
 _encode = msgspec.msgpack.Encoder().encode

@@ -1,8 +1,7 @@
 """The evaluation of a batch on given contents: by the Lua process if it has scripts, else in the node.
 
 Promises: a run that lacks a value or a page leaves no write and no message. The next one has the same
-random numbers and, if the versions allow it, the same time, so it asks for the same names. If the keys
-that a run lacked have no value, its result stands in for the next one.
+random numbers and, if the versions allow it, the same time, so it asks for the same names.
 Never: decides whether an evaluation counts (`commit.py`, `pagedreads.py`).
 """
 
@@ -77,8 +76,6 @@ class Batch(Struct, eq=False, gc=False):
     discarded_runs: int = 0
     micros: int = 0
     """The time of its last run, if that lacked keys."""
-    tentative: tuple[ScriptJob, ScriptResult] | None = None
-    """That run, if it ran to its end."""
     pages_read: int = 0
     unused_keys: tuple[bytes, ...] = ()
     publishing_steps: frozenset[int] = frozenset()
@@ -97,21 +94,6 @@ def refusal_of(batch: Batch, problem: Problem) -> Evaluated:
     if len(batch.requests) > 1:
         return failure_of(problem)
     return (pack_reply(problem),), {}, 0
-
-
-def _reusable_result(batch: Batch, job: ScriptJob) -> ScriptResult | None:
-    """Take the batch's tentative run. Returns its result, if this job would only repeat it."""
-    assert batch.tentative is not None
-    earlier, result = batch.tentative
-    batch.tentative = None
-    contents = dict(job.contents)
-    for key in result.missing_keys:
-        if key not in contents or contents.pop(key).value is not None:
-            return None
-    repeated = replace(earlier, rid=job.rid, until=job.until, memory_max=job.memory_max)
-    if repeated != replace(job, contents=contents):
-        return None
-    return replace(result, missing_keys=())
 
 
 class Evaluator:
@@ -142,10 +124,7 @@ class Evaluator:
             if batch.holder is not None and (self._pool.held or self._pool.waiting):
                 small = local.memory.small * len(batch.requests)
                 job.memory_max = max(small, self._pool.room_for(batch.holder))
-            reused = _reusable_result(batch, job) if batch.tentative else None
-            if reused:
-                result = reused
-            elif batch.has_scripts:
+            if batch.has_scripts:
                 patience = local.now + config.SCRIPT_WAIT_S * 1000
                 (result,) = yield [job]
                 if local.now > patience and len(batch.requests) == 1:
@@ -157,7 +136,7 @@ class Evaluator:
                 result = paging.evaluate(local.functions, job, self.copies.own_page)
             if type(result) is not ScriptResult or len(result.replies) != len(batch.requests):
                 return NO_LUA
-            if (result.work_us or result.pages_read) and not reused:
+            if result.work_us or result.pages_read:
                 local.activity.evaluated(batch.requests, result.work_us, result.pages_read)
             if not self._has_memory(batch, job, result):
                 return OUT_OF_MEMORY
@@ -249,8 +228,6 @@ class Evaluator:
             return refusal_of(batch, TOO_MANY_RUNS)
         if not result.missing_pages:
             batch.micros = job.micros
-            if not result.cut_short:
-                batch.tentative = job, result
             return MoreKeys(result.missing_keys)
         if sum(map(len, batch.pages.values())) > 2 * config.PAGES_READ_BYTES_MAX:
             return refusal_of(batch, READS_TOO_MUCH)

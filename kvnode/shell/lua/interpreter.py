@@ -216,9 +216,7 @@ class Interpreter:
             ended_ns = self._cpu_ns()
             work_us.append((ended_ns - began_ns) // 1000)
             began_ns = ended_ns
-        cut_short = shared.calls_ahead > config.SCRIPT_CALLS_AHEAD
-        result = shared.paging.result(packed, {} if cut_short else changed)
-        result.cut_short = cut_short
+        result = shared.paging.result(packed, {} if shared.missing else changed)
         result.work_us = tuple(work_us)
         result.latest = self._latest
         result.messages = self._messages

@@ -91,7 +91,7 @@ def test_a_script_with_an_eventual_key_fails_alone(world) -> None:
     assert causes.EVENTUAL_KEY.appears_in(replies.pop(2)[0].text) and replies == [[1]] * 3
 
 
-# ---- a run stands if the keys that it lacked have no value -------------------------------------
+# ---- one run finds all the keys that a script lacks --------------------------------------------
 
 
 def world_with_runs(nodes: int):
@@ -103,7 +103,7 @@ def world_with_runs(nodes: int):
 
 @pytest.mark.parametrize("nodes", [3, 5])
 @pytest.mark.parametrize("earlier", ["PING", "DEL {}", "PEXPIRE {} 1"])
-def test_a_script_runs_once_if_its_undeclared_keys_have_no_value(nodes, earlier) -> None:
+def test_a_script_runs_twice_for_any_number_of_keys_without_a_value(nodes, earlier) -> None:
     """Whether they were never written, are deleted or have expired, here or on other nodes."""
     world, runs = world_with_runs(nodes)
     names = [f"job:{n}" for n in range(1, 7)]
@@ -117,18 +117,18 @@ def test_a_script_runs_once_if_its_undeclared_keys_have_no_value(nodes, earlier)
 
     assert reply_to(world, script, b"id") == 1
 
-    assert len(runs) == 1
+    assert len(runs) == 2
     assert ask(world, "n2", f"MGET {' '.join(names)}") == [[b"1"] * 6]
 
 
 @pytest.mark.parametrize("value", [b"x", b""])
-def test_a_run_does_not_stand_if_one_of_those_keys_has_a_value(world, value) -> None:
+def test_the_second_run_sees_the_value_of_an_undeclared_key(world, value) -> None:
     reply_to(world, b"redis.call('set', KEYS[1], '%b')" % value, b"b")
     world.run(500)
     assert reply_to(world, b"return redis.call('exists', 'a', 'b', 'c')", b"k") == 1
 
 
-def test_a_run_that_stands_publishes_once(world) -> None:
+def test_a_script_with_a_new_undeclared_key_publishes_once(world) -> None:
     messages, wire = [], world.node("n2").door.connect()
     wire.on_message = lambda message: messages.append(message[-1])
     send(wire, "SUBSCRIBE news")
@@ -162,7 +162,7 @@ def test_undeclared_keys_without_a_value_count_for_the_limit(world, monkeypatch)
 
 
 @pytest.mark.parametrize("calls", [4, 5, 6, 9])
-def test_a_run_that_was_cut_short_does_not_stand(world, monkeypatch, calls) -> None:
+def test_a_run_that_was_cut_short_is_repeated_in_full(world, monkeypatch, calls) -> None:
     monkeypatch.setattr(config, "SCRIPT_CALLS_AHEAD", 5)
     reply_to(world, b"for n = 1, %d do redis.pcall('incr', 'new') end" % calls, b"k")
     assert ask(world, "n1", "GET new") == [b"%d" % calls]
