@@ -12,7 +12,6 @@ reads of keys that this node does not own.
 
     writer.py       coordinates a put or delete
     batches.py      replicates the puts of one turn together
-    combining.py    makes one message for each peer of those batches
     batchreads.py   answers many gets at once where the owners hold the same, in any mode
     readplans.py    which owners such a read asks
     readvotes.py    its keys, and the votes for each

@@ -10,8 +10,7 @@ Input: minted puts, BatchAnswer, the end of a turn, lost peers, ticks.
 A lone put is a batch of one. A batch stands for so many `PutQuorum`s, all in the same state, with
 consecutive request ids. To *split* it is to make those quorums, which `writer.py` sees through: where a
 partition moves, an owner is out, is late or has refused a key, a blind put has siblings, or a client wants
-the story. An answer that comes after that counts for each of them. The batches of a turn share
-one message to each peer (`combining.py`).
+the story. An answer that comes after that counts for each of them.
 """
 
 from __future__ import annotations
@@ -23,7 +22,6 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.requests.combining import Combiner
 from kvnode.core.requests.contexts import with_name
 from kvnode.core.requests.lateowners import LateOwners
 from kvnode.core.requests.ledger import ME, Ledger
@@ -89,7 +87,6 @@ class PutBatches:
         self._sent: dict[int, PutBatch] = {}
         """Request id of the first put -> its batch."""
         self._filled_bytes = 0
-        self._combiner = Combiner(ledger.rids)
         self.puts = 0
         """Invariant: the sum over all batches."""
 
@@ -126,12 +123,7 @@ class PutBatches:
 
     def _send(self, batches: list[PutBatch]) -> None:
         local = self._local
-        orders: dict[NodeId, list[WriteBatch]] = {}
-        rids = [self._open(batch, orders) for batch in batches]
-        until = local.now + local.settings.write_deadline_ms
-        for peer, parts in orders.items():
-            for order in self._combiner.writes(peer, parts, until) if len(parts) > 1 else parts:
-                self._outbox.send(peer, order)
+        rids = [self._open(batch) for batch in batches]
         anyone_out = local.peers.avoided or local.peers.silent
         for rid in rids:
             batch = self._sent[rid]
@@ -139,8 +131,8 @@ class PutBatches:
                 for each, quorum, put in self._split(rid):
                     self._writer.on_split(each, quorum, put, batch)
 
-    def _open(self, batch: PutBatch, orders: dict[NodeId, list[WriteBatch]]) -> int:
-        """Begin to count the votes of a batch, and add its order for each peer. Returns its id."""
+    def _open(self, batch: PutBatch) -> int:
+        """Begin to count the votes of a batch, and send it to each peer. Returns its id."""
         local = self._local
         rid = self._ledger.rids.take(len(batch.puts))
         self._sent[rid] = batch
@@ -161,7 +153,7 @@ class PutBatches:
                 order = WriteBatch(
                     rid, max(epochs), local.until(peer), keys, records, epochs, follow
                 )
-                orders.setdefault(peer, []).append(order)
+                self._outbox.send(peer, order)
         if batch.owned:
             self._outbox.when_durable(self._on_own_written, BatchAnswer(rid, len(keys), []))
         return rid
@@ -178,14 +170,10 @@ class PutBatches:
     # ---- votes -----------------------------------------------------------------------------
 
     def _on_own_written(self, answer: BatchAnswer) -> None:
-        self._count(ME, answer)
+        self.on_answer(ME, answer)
 
     def on_answer(self, owner: NodeId, answer: BatchAnswer) -> None:
         """An owner holds the records of a batch durably, except those that it skipped."""
-        for part in self._combiner.write_answers(owner, answer):
-            self._count(owner, part)
-
-    def _count(self, owner: NodeId, answer: BatchAnswer) -> None:
         batch = self._sent.get(answer.rid)
         if batch is None or answer.skipped or answer.beyond:
             return self._count_each(owner, answer)
@@ -257,7 +245,6 @@ class PutBatches:
 
     def on_tick(self, now: Millis) -> None:
         """Split the batches in which a deadline has passed, and the late ones that a fallback could help."""
-        self._combiner.on_tick(now)
         for rid in [rid for rid, batch in self._sent.items() if batch.look_at <= now]:
             batch = self._sent[rid]
             if batch.deadline <= now:
@@ -293,7 +280,6 @@ class PutBatches:
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         assert not self.filling, "a batch has not left"
-        self._combiner.check_invariants()
         batches = self._sent.values()
         counted = sum(len(b.puts) for b in batches)
         assert self.puts == counted, f"{counted} wait, and {self.puts} are counted"
