@@ -63,7 +63,7 @@ class Reception:
         self._intake = registering.intake
         self._remote = registering.proposer.remote
         self.keyspace = Keyspace(local, self._on_request)
-        self.batch_reads = BatchReads(local, self._forwarder, self._read_again)
+        self.batch_reads = BatchReads(local, self._read_again)
         self.read_answers = ReadAnswers(local, self._take_over)
         self.tasks = Tasks(local, self._on_own)
         self.transactions = Transactions(
@@ -132,7 +132,7 @@ class Reception:
         )
 
     def on_get(self, sender: Address, get: Get) -> None:
-        """A get of a client or a task, or one that this node has taken over."""
+        """A get of a client or a task, or one that this node has taken over for an older member."""
         if self._admits(sender, get) and self.batch_reads.takes(sender, [get]):
             self._read_in_full(sender, get)
 
@@ -279,8 +279,6 @@ class Reception:
         """The answer to a request of this node's own, or to one that it has forwarded."""
         if sender == self._local.me:
             return self.tasks.on_answer(answer)
-        if type(answer) is not Written and not self._forwarder.awaits(answer.rid):
-            self.batch_reads.on_early_reply(sender, answer.rid)
         if type(answer) is Failed and answer.cause == causes.NEEDS_ROOM:
             return self._on_size(sender, answer)
         return self._forwarder.on_reply(sender, answer)

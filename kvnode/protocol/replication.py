@@ -29,7 +29,8 @@ class ForeignKeys(Struct, frozen=True, array_like=True, gc=False):
     """The keys of a `ReadBatch` that its sender does not own. Their places follow those of the others."""
 
     gets: Annotated[list[Get], READ_COLUMN]
-    """Those whose records and digests are wanted. The receiver takes over each that it names as differing."""
+    """Those whose records and digests are wanted. The receiver takes over each that it names as differing.
+    Only members of 0.7.0 and 0.8.0 send any."""
     rids: Annotated[list[Rid], READ_COLUMN]
     """The id under which it then answers."""
     keys: Annotated[list[WireKey], READ_COLUMN]

@@ -15,7 +15,6 @@ is `reader.py`, or in mode `strong` `registers/reads.py`. docs/internals/reads.m
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from itertools import compress, count, repeat
@@ -32,7 +31,6 @@ from kvnode.core.requests.digests import (
     own_registers,
     with_versions,
 )
-from kvnode.core.requests.forwarder import Forwarder
 from kvnode.core.requests.readplans import (
     DIGEST,
     FULL_READ,
@@ -45,7 +43,6 @@ from kvnode.core.requests.readplans import (
 from kvnode.core.requests.readvotes import BatchRead, ListRead, Question
 from kvnode.core.requests.rules import with_time_left
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
-from kvnode.core.state.demand import with_room
 from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import ListOutcome
@@ -62,12 +59,9 @@ _NO_POSITION = (0, 0)
 class BatchReads:
     """The batched reads that this node coordinates."""
 
-    def __init__(
-        self, local: Local, forwarder: Forwarder, read_in_full: Callable[[Address, Get], None]
-    ) -> None:
+    def __init__(self, local: Local, read_in_full: Callable[[Address, Get], None]) -> None:
         self._local = local
         self._outbox = local.outbox
-        self._forwarder = forwarder
         self._read_in_full = read_in_full
         self._planner = ReadPlanner(local)
         self._rids = local.questions.asker()
@@ -235,27 +229,20 @@ class BatchReads:
             question = Question(
                 batch.routes.members[member], own + shown + compared, len(own), len(shown)
             )
+            if shown and not batch.hedged:
+                question.is_first_choice = shown[0] < len(batch.gets)
             fetch = None
             if shown or compared:
-                gets = 0 if batch.hedged else bisect_left(shown, len(batch.gets))
-                question.rids = rids = self._forwarder.draw_ids(gets) if gets else []
                 fetch = ForeignKeys(
-                    gets=self._gets_for_owner(batch, shown[:gets]) if gets else [],
-                    rids=rids,
-                    keys=list(map(key_at, shown[gets:])),
+                    gets=[],
+                    rids=[],
+                    keys=list(map(key_at, shown)),
                     compared=list(map(key_at, compared)),
                     room=max(self._local.memory.small, per_record * len(shown)),
                 )
             keys, digests = list(map(key_at, own)), list(map(batch.digests.__getitem__, own))
             among = [index for index, place in enumerate(own) if place in vacant] if vacant else []
             self._send(batch, question, keys, digests, among, fetch)
-
-    def _gets_for_owner(self, batch: BatchRead, places: list[int]) -> list[Get]:
-        """The gets at these places, which an owner may take over."""
-        local, gets = self._local, batch.gets
-        if local.caches.largest_pair_bytes <= local.memory.small:
-            return [gets[place][1] for place in places]
-        return [with_room(local, *gets[place]) for place in places]
 
     def _reserve(self, batch: BatchRead, columns: Mapping[Column, list[int]]) -> int:
         """Take memory for the records that are asked for, if there is any. Returns the bytes for each."""
@@ -323,7 +310,6 @@ class BatchReads:
                 self._positions[sender] = answer.position
         if answer.differing:
             batch.plain = False
-            self._leave_to_owner(batch, question, answer.differing)
         if batch.questions and not batch.by_key:
             return None
         if not (batch.plain and (batch.routes.sole_peers or batch.is_unanimous())):
@@ -339,31 +325,6 @@ class BatchReads:
         if batch.uncounted:
             self._decide(batch, [place for each in batch.uncounted for place in batch.count(*each)])
             batch.uncounted.clear()
-
-    def on_early_reply(self, sender: NodeId, rid: int) -> None:
-        """The reply to a get may have overtaken the answer which says that its owner has taken it over."""
-        for asked, batch in self._asked.items():
-            question = batch.questions[asked]
-            if (
-                question.peer == sender
-                and question.rids
-                and question.rids[0] <= rid <= question.rids[-1]
-            ):
-                index = question.confirmed + bisect_left(question.rids, rid)
-                batch.plain = False
-                self._leave_to_owner(batch, question, [index])
-
-    def _leave_to_owner(self, batch: BatchRead, question: Question, differing: list[int]) -> None:
-        """Have the forwarder wait for the gets that a peer has taken over."""
-        for index in differing:
-            if 0 <= index - question.confirmed < len(question.rids):
-                place, rid = question.places[index], question.rids[index - question.confirmed]
-                client, get = batch.gets[place]
-                if batch.missing[place] > 0 and self._forwarder.adopts(
-                    client, get, question.peer, rid, batch.started
-                ):
-                    batch.missing[place] = 0
-                    self.load -= 1
 
     def _decide(self, batch: BatchRead, places: list[int], *, asked: bool = True) -> None:
         """End the gets at these places, and the lists that are complete."""
@@ -520,7 +481,7 @@ class BatchReads:
             overdue = waited >= config.READ_BATCH_MS and waited >= self._patience(batch)
             if overdue or peers.avoided or peers.silent:
                 for rid, question in list(batch.questions.items()):
-                    if overdue and question.rids:  # its gets are forwarded to another owner
+                    if overdue and question.is_first_choice:  # its gets go to another owner
                         peers.ranking.overtaken(question.peer, now)
                     if overdue or peers.is_out(question.peer):
                         self._give_up(batch, rid)

@@ -82,25 +82,6 @@ class Forwarder:
 
     # ---- asking ----------------------------------------------------------------------------
 
-    def draw_ids(self, count: int) -> list[int]:
-        """Ids under which an owner may take over the gets of a batched read."""
-        return list(self._rids.taken(self._rids.take(count), count))
-
-    def adopts(self, client: Address, get: Get, owner: NodeId, rid: int, sent: Millis) -> bool:
-        """Wait for the answer to a get that an owner has taken over. False if it would not be forwarded."""
-        local = self._local
-        if self._refusal(get):
-            return False
-        deadline, hedge_at = (
-            sent + local.settings.lasts(get.timeout_ms),
-            sent + self._delays[Get].ms,
-        )
-        self._pending[rid] = Forwarded(
-            client, get, deadline, {rid: owner}, (owner,), sent, hedge_at
-        )
-        local.counters["forwarded"] += 1
-        return True
-
     def on_request(self, client: Address, ask: Get | Put, alive: Collection[NodeId] = ()) -> None:
         """Send a client's request on to an owner of its key. alive: owners that have just answered."""
         local = self._local
@@ -232,10 +213,6 @@ class Forwarder:
             self._fail(request, causes.GIVEN_UP().with_error(error))
 
     # ---- answers ---------------------------------------------------------------------------
-
-    def awaits(self, rid: int) -> bool:
-        """Whether an attempt with this id is open."""
-        return rid in self._pending
 
     def withdraw_get(self, owner: NodeId, rid: int) -> tuple[Address, Get, Millis] | None:
         """End the get that has this attempt at this owner, without an answer. Returns its client, itself

@@ -34,7 +34,7 @@ class ReadAnswers:
     """This node's answers to the batched reads of its peers."""
 
     def __init__(self, local: Local, take_over: Callable[[NodeId, list[Get]], None]) -> None:
-        """`take_over` begins gets as if a peer had forwarded them."""
+        """`take_over` begins gets as if a peer had forwarded them. Members of 0.7.0 and 0.8.0 wait for that."""
         self._local = local
         self._take_over = take_over
         self._new_id = local.questions.asker().next
@@ -114,7 +114,7 @@ class ReadAnswers:
         del own.digests[start:]
         answer = self._compare(request, keys, own, fetched)
         local.outbox.send(sender, answer)
-        if answer.differing:
+        if fetch.gets and answer.differing:
             unanswered = set(answer.differing)
             gets = [
                 replace(get, rid=rid, forwarded=True, epoch=local.routes.epoch_of(get.key))

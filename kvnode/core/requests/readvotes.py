@@ -44,8 +44,8 @@ class Question(Struct, gc=False):
     confirmed: int
     shown: int = 0
     """The lengths of the first two parts."""
-    rids: Sequence[int] = ()
-    """The ids under which the peer may take over the gets at the start of the second part."""
+    is_first_choice: bool = False
+    """Whether the peer is the first that is asked for the record of a get."""
     late: bool = False
     """Whether it was unanswered when a hedge was due."""
 

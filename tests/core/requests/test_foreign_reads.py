@@ -117,11 +117,10 @@ def test_a_late_peer_delays_only_its_keys_and_the_hedge_brings_their_records():
     five = Five()
     sent = five.get(*KEYS)
     late = one(five.first, sent, m.ReadBatch)
-    needing = {*late.keys, *late.fetch.compared, *(each.key for each in late.fetch.gets)}
+    needing = {*late.keys, *late.fetch.compared, *late.fetch.keys}
     five.trip(sent, [five.first])
     assert shown(five.n1.wait(config.TICK_MS)).keys() == {*KEYS} - needing != set()
     hedges = five.n1.wait(config.HEDGE_MS)
-    assert not any(message.fetch and message.fetch.gets for _, message in hedges)
     assert shown(five.trip(hedges)) == {key: [key] for key in needing}
     assert not to(five.first, five.get(*KEYS))
 
@@ -148,29 +147,34 @@ def test_an_unfit_copy_of_either_owner_is_not_shown(unfit, owner):
 
 
 @pytest.mark.parametrize("order", [1, -1])
-def test_an_owner_takes_over_the_get_of_a_value_that_does_not_fit(order):
+def test_the_get_of_a_value_that_does_not_fit_is_forwarded(order):
     five, value = Five(), b"x" * 200_000
     five.store(five.key, five.owners(five.key), value=value)
     sent = five.get(five.key)
     answer = one(N1, five.nodes[five.first].hear(N1, *to(five.first, sent)), m.ReadBatchAnswer)
     assert (answer.differing, answer.fetched.records) == ([0], [b""])
     (got,), hops = five.finish(sent[::order])
-    assert (values(got.record), hops) == ([value], 4)
+    assert (values(got.record), hops) == ([value], 6)
 
 
-def test_a_get_that_may_be_taken_over_is_not_forwarded_as_well():
-    five = Five()
-    five.store(five.key, five.owners(five.key), intent=Intent(1, 1, five.key))
-    assert five.trip(five.get(five.key)[::-1]) == []
+def as_from_older_member(five, **fields):
+    """The question for the record of a get, which lets the owner take that get over under the id 77."""
+    question = one(five.first, five.get(five.key), m.ReadBatch)
+    request = replace(get(five.key, mode=five.mode), timeout_ms=2_000, **fields)
+    return replace(question, fetch=replace(question.fetch, gets=[request], rids=[77], keys=[]))
 
 
-def test_the_reply_to_a_get_may_come_before_the_word_that_it_was_taken_over():
-    five, value = Five(EVENTUAL), b"x" * 200_000
+@pytest.mark.parametrize("size", [10, 200_000])
+def test_an_owner_takes_over_an_older_members_get_only_if_it_cannot_give_the_record(size):
+    five, value = Five(EVENTUAL), b"x" * size
     five.store(five.key, five.owners(five.key), value=value)
-    ((owner, question),) = five.get(five.key, r=1)
-    answer, reply = to(N1, five.nodes[owner].say(N1, question))
-    assert shown(five.n1.hear(owner, reply, answer)) == {five.key: [value]}
-    assert not five.n1.node.busy
+    question = as_from_older_member(five, r=1)
+    answer, *replies = to(N1, five.nodes[five.first].say(N1, question))
+    if size == 10:
+        assert (values(*answer.fetched.records), replies) == ([value], [])
+    else:
+        assert answer.differing == [0]
+        assert [(got.rid, values(got.record)) for got in replies] == [(77, [value])]
 
 
 def test_a_stopping_owner_takes_no_get_over():
@@ -178,7 +182,7 @@ def test_a_stopping_owner_takes_no_get_over():
     five.store(five.key, five.owners(five.key), value=b"x" * 200_000)
     owner = five.nodes[five.first]
     owner.node.admission.stopping = Stopping(owner.local, b"port")
-    _, refusal = to(N1, owner.hear(N1, *to(five.first, five.get(five.key))))
+    _, refusal = to(N1, owner.hear(N1, as_from_older_member(five)))
     assert refusal.cause == causes.STOPPING
 
 
