@@ -25,7 +25,6 @@ from kvnode.config import HURRIED_MS
 from kvnode.core.requests.digests import (
     ALL_KEYS,
     OwnCopies,
-    accepted_in,
     counts_in,
     own_records,
     own_registers,
@@ -46,7 +45,6 @@ from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import ListOutcome
-from kvnode.core.state.routes import Routes
 from kvnode.protocol import causes
 from kvnode.protocol.messages import Failed, Get, Got, ReadBatch, ReadBatchAnswer
 from kvnode.protocol.replication import FETCHING_PROTOCOL, ForeignKeys, LogPosition
@@ -139,15 +137,9 @@ class BatchReads:
                 read.start = len(keys)
                 keys += read.keys
                 read.end = len(keys)
-            if batch.lists and self._asks_for_changes(batch.routes):
+            if batch.lists and self._local.protocol >= FETCHING_PROTOCOL:
                 batch.changed = set()
             self._begin(batch)
-
-    def _asks_for_changes(self, routes: Routes) -> bool:
-        """Not where one peer confirms each list whole, as on three nodes."""
-        if routes.sole_peers and routes.two_are_majority:
-            return False
-        return self._local.protocol >= FETCHING_PROTOCOL
 
     def _begin(self, batch: BatchRead) -> None:
         local, size = self._local, len(batch.keys)
@@ -396,7 +388,6 @@ class BatchReads:
 
     def _end_lists(self, batch: BatchRead, reads: list[ListRead]) -> None:
         """Answer lists whose reading is complete, or read them a second time."""
-        of_one_moment = self._of_one_moment(batch, reads)
         oldest, keys = self._local.now - config.BALLOT_LIFE_MS, 0
         outcomes: list[tuple[ListRead, ListOutcome]] = []
         for read in reads:
@@ -405,7 +396,7 @@ class BatchReads:
                 outcomes.append((read, {}))
             elif batch.failed and not batch.failed.isdisjoint(range(read.start, read.end)):
                 outcomes.append((read, batch.agreed(read)))
-            elif read in of_one_moment or records == read.earlier or len(records) == 1:
+            elif batch.is_unchanged(read) or records == read.earlier or len(records) == 1:
                 outcomes.append((read, records))
                 keys += len(records)
             elif read.earlier is None:
@@ -422,39 +413,6 @@ class BatchReads:
                 self._outbox.soon(read.done, outcome)
             else:
                 read.done(outcome)
-
-    def _of_one_moment(self, batch: BatchRead, reads: list[ListRead]) -> list[ListRead]:
-        """The lists for which this reading is enough."""
-        changed = batch.changed
-        if changed is None:
-            return self._confirmed_whole(batch, reads)
-        if not changed:
-            return reads
-        unchanged = [read for read in reads if changed.isdisjoint(range(read.start, read.end))]
-        return unchanged + self._confirmed_whole(batch, reads)
-
-    def _confirmed_whole(self, batch: BatchRead, reads: list[ListRead]) -> list[ListRead]:
-        """The lists that one peer has confirmed whole, while this node held the same registers."""
-        if not batch.routes.two_are_majority:
-            return []
-        if not (batch.plain and batch.routes.sole_peers):
-            owned = [read for read in reads if all(map(_owned, batch.plans[read.start : read.end]))]
-            reads = [
-                r for r in owned if any(question.confirms(r) for question, _ in batch.uncounted)
-            ]
-        if not reads:
-            return reads
-        start, end = reads[0].start, reads[-1].end
-        held = [
-            accepted_in(kept or b"") for kept in self._outbox.registers_of(batch.keys[start:end])
-        ]
-        if held == batch.digests[start:end]:
-            return reads
-        return [
-            r
-            for r in reads
-            if held[r.start - start : r.end - start] == batch.digests[r.start : r.end]
-        ]
 
     # ---- what goes wrong -------------------------------------------------------------------
 

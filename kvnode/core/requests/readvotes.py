@@ -8,7 +8,6 @@ A key is known by its *place* in the batch. The keys of gets come first, then th
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -61,12 +60,6 @@ class Question(Struct, gc=False):
         if answer.changed is None:
             return self.places
         return [self.places[index] for index in answer.changed if index < len(self.places)]
-
-    def confirms(self, read: ListRead) -> bool:
-        """Whether all keys of a list are among those to confirm."""
-        first = bisect_left(self.places, read.start, 0, self.confirmed)
-        last = first + len(read.keys) - 1
-        return last < self.confirmed and self.places[last] == read.end - 1
 
 
 class BatchRead(Struct, gc=False, eq=False):
@@ -156,6 +149,12 @@ class BatchRead(Struct, gc=False, eq=False):
             self.missing[place] = 0
         self.failed.update(undecided)
         return undecided
+
+    def is_unchanged(self, read: ListRead) -> bool:
+        """Whether the owners have ruled out a change of a list's keys since the batch began."""
+        if self.changed is None:
+            return False
+        return not self.changed or self.changed.isdisjoint(range(read.start, read.end))
 
     def agreed(self, read: ListRead) -> dict[bytes, bytes]:
         """The records of those keys of a complete list that need no full read."""

@@ -18,7 +18,7 @@ from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import ALL, EVENTUAL, QUORUM, STRONG, TIME_MAX, Ballot, Intent
 from tests.harness.core.coordinating import NEW, OLD
 from tests.harness.core.hand import CLIENT, N2, N3, WALL, Hand, blob, get, one, ring_of, to, values
-from tests.harness.core.trio import accept, newest, prepare
+from tests.harness.core.trio import newest, prepare
 from tests.harness.core.voting import (
     accept_of,
 )
@@ -197,21 +197,19 @@ def mget(hand: Hand) -> m.ReadBatch:
 
 
 @pytest.mark.parametrize("expires_at", [0, WALL + 60_000])
-def test_a_list_that_one_owner_confirms_is_read_once(expires_at: int) -> None:
+def test_a_list_that_its_owner_confirms_as_unchanged_is_read_once(expires_at: int) -> None:
     hand = holding(STRONG, record=blob(replace(OLD, expires_at=expires_at)))
     asked = mget(hand)
     assert asked.keys == [b"k", b"none"]
-    sent = hand.hear(N2, m.ReadBatchAnswer(asked.rid, []))
+    sent = hand.hear(N2, m.ReadBatchAnswer(asked.rid, [], position=(7, 0), changed=[]))
     assert (len(sent), unpack_reply(one(CLIENT, sent, m.Written).reply)) == (1, (b"old", None))
 
 
-@pytest.mark.parametrize("changed", ["there", "here"])
-def test_a_list_of_which_one_key_changes_is_read_again(changed: str) -> None:
+@pytest.mark.parametrize(("differing", "changed"), [([1], []), ([], [1]), ([], None)])
+def test_a_list_of_which_one_key_may_have_changed_is_read_again(differing, changed) -> None:
     hand = holding(STRONG)
     asked = mget(hand)
-    if changed == "here":
-        hand.hear(N3, accept(keys=[b"none"]))
-    sent = hand.hear(N2, m.ReadBatchAnswer(asked.rid, [1] * (changed == "there")))
+    sent = hand.hear(N2, m.ReadBatchAnswer(asked.rid, differing, position=(7, 0), changed=changed))
     assert not to(CLIENT, sent) and to(N2, sent)
 
 

@@ -211,11 +211,11 @@ def test_beside_older_members_a_foreign_get_is_forwarded():
     assert (values(got.record), hops) == ([five.key], 4)
 
 
-def test_a_first_list_is_read_once_only_if_one_peer_confirms_all_of_it():
+def test_a_first_list_of_several_keys_is_read_twice():
     five = Five()
     own = [key for key in KEYS if key not in five.foreign]
     alike = [key for key in own if "n2" in five.owners(key)]
-    for keys, expected in ((alike, 2), (own, 4), (KEYS, 4), ([five.key], 2)):
+    for keys, expected in ((alike, 4), (own, 4), (KEYS, 4), ([five.key], 2)):
         five = Five()
         (reply,), hops = five.finish(five.mget(keys))
         assert (unpack_reply(reply.reply), hops) == (tuple(keys), expected)
