@@ -25,6 +25,7 @@ import psutil
 from bench.page import publish, table
 from kvnode.config import Settings
 from kvnode.core.values.hashtree import leaf_of
+from kvnode.core.values.order import span_after
 from kvnode.core.values.versions import held_of
 from kvnode.protocol.types import Version
 from kvnode.shell.disk.memtable import EMPTY
@@ -162,7 +163,7 @@ class Trial:
                 assert not any(engine.get(key + b"?") for key in some[READS:])
             with self.timed(f"scan of {PAGE} keys, us", READS // 20):
                 for key in some[: READS // 20]:
-                    list(engine.scan(key, b"", PAGE))
+                    engine.rows_between(span_after(key, b""), PAGE, registers=False)
             with self.timed("leaf of the hash tree, us", READS):
                 assert all(map(engine.leaf, sorted(map(leaf_of, some[:READS]))))
         return self.figures

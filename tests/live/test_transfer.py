@@ -18,7 +18,11 @@ from kvnode.shell.engines import open_engine
 from tests.conftest import eventually
 from tests.harness.live.dying import after
 from tests.harness.shell.engines import needs_rocksdict
-from tests.harness.shell.store import assert_tree_is_exact, everything
+from tests.harness.shell.store import (
+    assert_tree_is_exact,
+    everything,
+    scan_registers,
+)
 from tests.ops.builds import released
 from tools.live.operators import Operator, processes
 
@@ -124,7 +128,7 @@ class Story:
             records = {row.key: row.held.blob for row in everything(store, page=500)}
             records |= {
                 key: decode_register(kept).value
-                for key, kept in store.scan_registers(b"", b"", 9_999)
+                for key, kept in scan_registers(store, b"", b"", 9_999)
             }
             found = {
                 (k, v.value)

@@ -20,6 +20,7 @@ from kvnode.shell.sqlite.engine import SqliteEngine
 from kvnode.shell.store import StoreFailed
 from tests.conftest import eventually
 from tests.harness.core.hand import version
+from tests.harness.shell.store import scan_records, scan_registers
 
 KEYS = (b"plain", MARK, HEADERS[0] + MARK, HEADERS[1] + b"k")
 """The third one is the name that the second one gets."""
@@ -41,9 +42,9 @@ def fill(path: Path, engine: str, names: list[bytes], format_: int) -> None:
 def contents(path: Path, engine: str) -> tuple[object, ...]:
     """All that a directory holds once it is opened."""
     with closing(open_engine(engine, path, "n1", "fsync", Settings())) as store:
-        records = [(row.key, row.held.blob) for row in store.scan(b"", b"", 100)]
+        records = [(row.key, row.held.blob) for row in scan_records(store, b"", b"", 100)]
         hints = {of: hint.held.blob for of, hint in store.hints().items()}
-        return records, list(store.scan_registers(b"", b"", 100)), hints, store.stats().keys
+        return records, scan_registers(store, b"", b"", 100), hints, store.stats().keys
 
 
 @pytest.mark.parametrize("engine", ["sqlite", "rocksdb"])

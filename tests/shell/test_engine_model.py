@@ -14,7 +14,7 @@ from tests.harness.shell.engines import needs_rocksdict
 from tests.harness.shell.rot import flush
 from tests.harness.shell.rowfiles import file_of, taken_in
 from tests.harness.shell.sqlite import SMALL, as_older_format, edit, opening, settle
-from tests.harness.shell.store import register
+from tests.harness.shell.store import register, scan_registers
 from tests.harness.source import ROOT
 
 ON_DISK = pytest.mark.parametrize(
@@ -69,7 +69,11 @@ def test_an_upgrade_does_not_repeat_the_drops_that_format_4_has_flushed(tmp_path
     )
     for _ in range(2):
         with opening(tmp_path) as engine:
-            assert list(dict(engine.scan_registers(b"", b"", 9))) == [b"imported", b"new2", b"new3"]
+            assert list(dict(scan_registers(engine, b"", b"", 9))) == [
+                b"imported",
+                b"new2",
+                b"new3",
+            ]
 
 
 def test_a_flush_needs_999_variables_and_no_temporary_folder(tmp_path):

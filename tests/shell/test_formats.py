@@ -29,7 +29,13 @@ from tests.harness.fronts.one_dict import Store
 from tests.harness.shell import rot
 from tests.harness.shell.engines import needs_rocksdict
 from tests.harness.shell.sqlite import NO_FLUSH, as_older_format, as_stored, edit, opening
-from tests.harness.shell.store import assert_tree_is_exact, everything, held, register
+from tests.harness.shell.store import (
+    assert_tree_is_exact,
+    everything,
+    held,
+    register,
+    scan_registers,
+)
 
 TURN_OF = dict.fromkeys(range(20), 1) | {number: 2 for number in range(20, 60) if number % 7}
 
@@ -43,7 +49,7 @@ def assert_whole(engine):
     records = {b"e%02d" % n: as_stored(held(b"v%d" % t, t)) for n, t in TURN_OF.items()}
     registers = {b"s%02d" % n: register(b"v%d" % t, t) for n, t in TURN_OF.items()}
     assert {row.key: row.held for row in everything(engine)} == records
-    assert dict(engine.scan_registers(b"", b"", 100)) == registers
+    assert dict(scan_registers(engine, b"", b"", 100)) == registers
     assert_tree_is_exact(engine, [*records, *registers], "after the replay")
     assert engine.stats().keys == 2 * len(TURN_OF)
     assert engine.fact("fact1") == engine.fact("fact2") == b"kept"
@@ -88,7 +94,7 @@ def test_format_7_opens_with_its_consumer_groups(name, tmp_path):
     unpack(name, 7, tmp_path)
     stored, expected = Store(200), Store(200)
     with closing(open_engine(name, tmp_path, "n1", "fsync", NO_FLUSH)) as engine:
-        for key, row in engine.scan_registers(b"", b"", 1_000):
+        for key, row in scan_registers(engine, b"", b"", 1_000):
             stored.contents[key] = content_of(decode_record(row[HEAD_BYTES:])[0])
     fill(expected, "jobs")
     assert described(stored, "jobs") == described(expected, "jobs")

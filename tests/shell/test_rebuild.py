@@ -32,7 +32,7 @@ from tests.harness.cases import many
 from tests.harness.shell import rot
 from tests.harness.shell.model import until
 from tests.harness.shell.sqlite import NO_FLUSH, edit, neighbours, opening
-from tests.harness.shell.store import register
+from tests.harness.shell.store import register, scan_registers
 
 
 @pytest.fixture(scope="module")
@@ -127,7 +127,7 @@ def test_a_dropped_row_that_shows_again_is_dropped_again(table, model):
     with opening(table.parent, rot.NO_CACHE) as engine:
         engine.health.report("for this test")
         rot.flush(engine)
-        assert dict(engine.scan_registers(b"", b"", 10_000)) == model.kept_registers
+        assert dict(scan_registers(engine, b"", b"", 10_000)) == model.kept_registers
         assert not engine.fact(LOST_LEAVES)
 
 
@@ -139,7 +139,7 @@ def test_a_flush_that_misses_the_row_that_it_replaces_writes_nothing(table, mode
         engine.submit(1, {}, Aside({}, {}, {key: register(b"new", 1 << 41)}))
         rot.flush(engine)
         assert engine.health.rebuilds == 1
-        assert list(engine.scan_registers(b"", key, 9)) == [(key, register(b"new", 1 << 41))]
+        assert scan_registers(engine, b"", key, 9) == [(key, register(b"new", 1 << 41))]
 
 
 def test_an_export_names_a_leaf_whose_register_the_index_hides(table, key):

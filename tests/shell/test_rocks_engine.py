@@ -37,7 +37,14 @@ from tests.harness.shell.sqlite import (
     turn_found,
     turn_writes,
 )
-from tests.harness.shell.store import assert_tree_is_exact, everything, held, register, wait
+from tests.harness.shell.store import (
+    assert_tree_is_exact,
+    everything,
+    held,
+    register,
+    scan_registers,
+    wait,
+)
 
 EACH_TURN = Settings(memtable_bytes=0, cache_bytes=0)
 RECORDS = {b"k%03d" % n: as_stored(held(random.Random(n).randbytes(1000))) for n in range(100)}
@@ -110,7 +117,7 @@ def test_a_register_and_a_record_of_one_key_are_dropped_apart(tmp_path: Path) ->
             for leaf in engine.register_leaves(0, sys.maxsize)
             for row in engine.registers_in(leaf)
         ]
-        assert list(engine.scan_registers(b"", b"", 9)) == found == [(b"a", vote)]
+        assert scan_registers(engine, b"", b"", 9) == found == [(b"a", vote)]
         assert engine.stats().keys == 2
         assert_tree_is_exact(engine, [b"a", b"b"], "dropped apart")
 

@@ -16,7 +16,8 @@ import pytest
 from kvctl.facts.directories import directory_owners
 from kvnode.config import Settings
 from kvnode.core.values.damage import LOST_LEAVES
-from kvnode.core.values.store import Unreadable
+from kvnode.core.values.order import span_after
+from kvnode.core.values.store import HOLE, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.shell.disk.directory import LOG_PAGE_BYTES
 from kvnode.shell.disk.format import (
@@ -49,7 +50,12 @@ from tests.harness.shell.sqlite import (
     turn_found,
     turn_writes,
 )
-from tests.harness.shell.store import everything, held, wait
+from tests.harness.shell.store import (
+    everything,
+    held,
+    scan_records,
+    wait,
+)
 
 
 @pytest.mark.parametrize("value", [b"short", b"long enough to be compressed " * 20])
@@ -112,17 +118,22 @@ def test_a_damaged_row_is_unreadable_until_it_is_written_again(tmp_path: Path) -
             with pytest.raises(Unreadable) as caught:
                 engine.get(b"k050")
             assert caught.value.args == (b"k050",)
-        with pytest.raises(Unreadable):
-            list(engine.scan(b"k04", b"k", 40))
-        assert next(engine.scan(b"k04", b"k", 40)).key == b"k040"  # what is not taken is not read
+        page = engine.rows_between(span_after(b"k04", b"k"), 40, registers=False)
+        assert [key for key, row in page.rows.items() if row == HOLE] == [b"k050"]
+        assert (
+            scan_records(engine, b"k04", b"k", 1)[0].key == b"k040"
+        )  # no row beyond the page is read
         assert engine.get(b"k051") == as_stored(rows[b"k051"])
         assert engine.stats().counters["unreadable_rows"] == 3
 
         engine.submit(1, {b"k050": held(b"healed", 999)})
 
         assert engine.get(b"k050") == held(b"healed", 999)
-        assert [r.held for r in engine.scan(b"k04", b"k050", 1)] == [held(b"healed", 999)]
+        assert [r.held for r in scan_records(engine, b"k04", b"k050", 1)] == [held(b"healed", 999)]
         assert engine.stats().keys == 101
+        counted = engine.stats().counters["unreadable_rows"]
+        assert len(everything(engine)) == 101
+        assert engine.stats().counters["unreadable_rows"] == counted
 
 
 # ---- damage to files ---------------------------------------------------------------------------

@@ -17,7 +17,7 @@ from kvnode.config import Settings
 from kvnode.core.values.consensus import Register, decode_register, encode_register
 from kvnode.core.values.hashtree import LEAVES, SLOT_LEAVES, HashTree, Span, leaf_of
 from kvnode.core.values.marks import weigh
-from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored
+from kvnode.core.values.store import GONE, Aside, Hint, HintKey
 from kvnode.core.values.versions import Held
 from kvnode.protocol.types import Ballot, NodeId
 from tests.harness.cases import many
@@ -29,7 +29,14 @@ from tests.harness.shell.sqlite import (
     opened,
     settle,
 )
-from tests.harness.shell.store import held, register, wait
+from tests.harness.shell.store import (
+    Stored,
+    held,
+    register,
+    scan_records,
+    scan_registers,
+    wait,
+)
 
 ALPHABET = [
     b"a",
@@ -172,11 +179,11 @@ class EngineMachine(RuleBasedStateMachine):
     )
     def scan(self, after: bytes, prefix: bytes, limit: int) -> None:
         expected = [k for k in sorted(self.model) if k > after and k.startswith(prefix)][:limit]
-        assert list(self.engine.scan(after, prefix, limit)) == [
+        assert scan_records(self.engine, after, prefix, limit) == [
             Stored(k, self.model[k]) for k in expected
         ]
         expected = [k for k in sorted(self.registers) if k > after and k.startswith(prefix)][:limit]
-        assert list(self.engine.scan_registers(after, prefix, limit)) == [
+        assert scan_registers(self.engine, after, prefix, limit) == [
             (k, self.registers[k]) for k in expected
         ]
 

@@ -12,12 +12,20 @@ import pytest
 
 from kvnode.config import Settings
 from kvnode.core.values.hashtree import LEAVES, NOTHING, Span, leaf_of
-from kvnode.core.values.store import Aside, Unreadable
+from kvnode.core.values.store import HOLE, Aside, Unreadable
 from kvnode.shell.disk.directory import TABLE
 from kvnode.shell.engines import open_engine
+from kvnode.shell.sqlite.recount import Recount
 from tests.harness.shell.engines import ENGINE_CASES
 from tests.harness.shell.sqlite import NO_FLUSH, edit, opening, settle
-from tests.harness.shell.store import assert_tree_is_exact, everything, held, register, wait
+from tests.harness.shell.store import (
+    assert_tree_is_exact,
+    everything,
+    held,
+    register,
+    scan_registers,
+    wait,
+)
 
 EVERY_TURN = Settings(memtable_bytes=0, cache_bytes=0)
 
@@ -45,9 +53,9 @@ def test_a_register_is_no_version_of_its_key(name: str, tmp_path: Path) -> None:
     a, b, c = registers(a=b"4", b=b"2", c=None).registers.values()
 
     assert (engine.register(b"a"), engine.register(b"b")) == (a, b)
-    assert list(engine.scan_registers(b"", b"", 2)) == [(b"a", a), (b"b", b)]
-    assert list(engine.scan_registers(b"b", b"", 2)) == [(b"c", c)]
-    assert list(engine.scan_registers(b"", b"b", 2)) == [(b"b", b)]
+    assert scan_registers(engine, b"", b"", 2) == [(b"a", a), (b"b", b)]
+    assert scan_registers(engine, b"b", b"", 2) == [(b"c", c)]
+    assert scan_registers(engine, b"", b"b", 2) == [(b"b", b)]
     assert engine.registers_in(leaf_of(b"a")) == [(b"a", a)]
     assert [row.key for row in everything(engine)] == [b"a"]
     assert (engine.stats().keys, engine.stats().value_bytes) == (3, 6)
@@ -71,7 +79,7 @@ def test_a_reaped_register_is_gone_and_a_promise_changes_no_tree(name: str, tmp_
     assert engine.tree.hash(Span(0, LEAVES)) == NOTHING
     assert (
         engine.register(b"a"),
-        list(engine.scan_registers(b"", b"", 9)),
+        scan_registers(engine, b"", b"", 9),
         engine.stats().keys,
     ) == (
         b"",
@@ -100,7 +108,7 @@ def test_a_register_is_there_after_a_crash(settings: Settings, tmp_path: Path) -
 
     for _ in range(2):
         with opening(tmp_path / "crashed", settings) as engine:
-            assert list(engine.scan_registers(b"", b"", 100)) == sorted(kept.items())
+            assert scan_registers(engine, b"", b"", 100) == sorted(kept.items())
             assert all(engine.register(key) == kept.get(key, b"") for key in (*kept, b"k6"))
             assert engine.stats().keys == 6
             assert_tree_is_exact(engine, kept, "registers")
@@ -121,12 +129,26 @@ def test_a_damaged_register_is_never_read(tmp_path: Path) -> None:
     with opening(tmp_path / "n1") as engine:
         with pytest.raises(Unreadable):
             engine.register(b"a")
-        assert list(engine.scan_registers(b"", b"", 10)) == [
-            (b"a", None),
+        assert scan_registers(engine, b"", b"", 10) == [
+            (b"a", HOLE),
             (b"b", registers(b=b"two").registers[b"b"]),
         ]
         assert engine.register(b"b") == registers(b=b"two").registers[b"b"]
         assert engine.registers_in(leaf_of(b"a")) == [(b"a", None)]
+
+
+def test_a_recount_includes_a_lost_register_of_which_nothing_is_known(tmp_path: Path) -> None:
+    """It is stored as the byte by which a page shows a damaged row."""
+    with opening(tmp_path / "n1", EVERY_TURN) as engine:
+        engine.submit(1, {}, Aside({}, {}, {b"lost": HOLE, b"sound": register(b"v", 1)}))
+        settle(engine, 1)
+        layers = engine._layers
+        assert layers.register_rows == 2
+        layers.register_rows, layers.count_doubts = 0, 1
+        recount = Recount(layers)
+        while layers.count_doubts:
+            recount.step()
+        assert layers.register_rows == 2
 
 
 def test_what_was_cached_from_the_table_is_gone_after_a_write(tmp_path: Path) -> None:

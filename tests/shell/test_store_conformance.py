@@ -12,7 +12,7 @@ import pytest
 from kvnode.core.values.consensus import Register, encode_register
 from kvnode.core.values.hashtree import leaf_of
 from kvnode.core.values.order import KeySpan
-from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored
+from kvnode.core.values.store import GONE, Aside, Hint, HintKey
 from kvnode.core.values.versions import Held, held_of
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NO_BALLOT, TIME_MAX, Ballot, NodeId, Version
@@ -20,7 +20,15 @@ from kvnode.shell.engines import open_engine
 from kvnode.shell.store import DURABILITIES, Engine
 from tests.harness.cases import later
 from tests.harness.shell.engines import ENGINE_CASES
-from tests.harness.shell.store import SMALL, assert_tree_is_exact, everything, held, wait
+from tests.harness.shell.store import (
+    SMALL,
+    Stored,
+    assert_tree_is_exact,
+    everything,
+    held,
+    scan_records,
+    wait,
+)
 
 Open = Callable[[], Engine]
 
@@ -38,7 +46,7 @@ def test_a_write_is_read_at_once_and_durable_when_the_engine_says_so(engine: Eng
     engine.submit(1, {b"city": held(b"Porto")})
 
     assert engine.get(b"city") == held(b"Porto")
-    assert list(engine.scan(b"", b"", 10)) == [Stored(b"city", held(b"Porto"))]
+    assert scan_records(engine, b"", b"", 10) == [Stored(b"city", held(b"Porto"))]
     wait(engine, 1)
     assert engine.durable() == 1
 
@@ -180,11 +188,11 @@ def test_a_scan_starts_strictly_after_and_respects_its_limit(engine: Engine) -> 
     """`after` itself is not repeated, need not exist, and may stand before or beyond the prefix."""
     engine.submit(1, {b"k%d" % i: held(b"v") for i in range(10)})
 
-    assert [row.key for row in engine.scan(b"k3", b"k", 2)] == [b"k4", b"k5"]
-    assert [row.key for row in engine.scan(b"k3x", b"k", 1)] == [b"k4"]
-    assert [row.key for row in engine.scan(b"a", b"k8", 5)] == [b"k8"]
-    assert list(engine.scan(b"z", b"k", 5)) == []
-    assert list(engine.scan(b"k9", b"k", 5)) == []
+    assert [row.key for row in scan_records(engine, b"k3", b"k", 2)] == [b"k4", b"k5"]
+    assert [row.key for row in scan_records(engine, b"k3x", b"k", 1)] == [b"k4"]
+    assert [row.key for row in scan_records(engine, b"a", b"k8", 5)] == [b"k8"]
+    assert scan_records(engine, b"z", b"k", 5) == []
+    assert scan_records(engine, b"k9", b"k", 5) == []
 
 
 def test_counters_say_what_a_recount_would(engine: Engine) -> None:
@@ -274,7 +282,7 @@ def test_random_work_leaves_what_a_dict_would_hold(engine: Engine) -> None:
         if turn % 50 == 0:
             after = b"%05d" % rng.randrange(900)
             expected = [Stored(k, model[k]) for k in sorted(model) if k > after][:20]
-            assert list(engine.scan(after, b"", 20)) == expected, f"turn {turn}, after {after!r}"
+            assert scan_records(engine, after, b"", 20) == expected, f"turn {turn}, after {after!r}"
             wait(engine, turn)
 
     assert everything(engine, page=100) == [Stored(k, model[k]) for k in sorted(model)]
@@ -309,7 +317,7 @@ def test_a_dropped_record_is_not_there_until_it_is_written_again(
     turn = flush(engine, turn + 1) if flushed == "before and after" else turn + 1
 
     assert engine.get(b"b") is None
-    assert [row.key for row in engine.scan(b"", b"", 2)] == [b"a", b"c"]
+    assert [row.key for row in scan_records(engine, b"", b"", 2)] == [b"a", b"c"]
     assert engine.leaf(leaf_of(b"b")) == []
     after = engine.stats()
     assert (after.keys, after.value_bytes) == (before.keys - 1, before.value_bytes - 3)
@@ -317,7 +325,7 @@ def test_a_dropped_record_is_not_there_until_it_is_written_again(
     engine.submit(turn + 1, {b"b": held(b"back", 9)})
     assert engine.get(b"b") == held(b"back", 9)
     assert engine.leaf(leaf_of(b"b")) == [(b"b", held(b"back", 9))]
-    assert [row.key for row in engine.scan(b"", b"", 2)] == [b"a", b"b"]
+    assert [row.key for row in scan_records(engine, b"", b"", 2)] == [b"a", b"b"]
     assert engine.stats().keys == before.keys
     assert_tree_is_exact(engine, [b"b"], flushed)
 
@@ -331,7 +339,7 @@ def test_dropping_what_was_never_there_changes_nothing(engine: Engine) -> None:
 
     turn = flush(engine, 3)
 
-    assert [row.key for row in engine.scan(b"", b"", 1)] == [b"a"]
+    assert [row.key for row in scan_records(engine, b"", b"", 1)] == [b"a"]
     assert engine.get(b"b") is None
     engine.submit(turn + 1, {b"b": GONE})
     assert engine.stats().keys == 31
@@ -347,10 +355,10 @@ def test_a_page_of_a_scan_is_full_however_many_were_dropped(engine: Engine) -> N
     engine.submit(turn + 1, {b"k%04d" % i: GONE for i in range(3_000) if i % 1_000 > 2})
 
     left = [b"k%04d" % i for i in range(3_000) if i % 1_000 <= 2]
-    assert [row.key for row in engine.scan(b"", b"k", 4)] == left[:4]
-    assert [row.key for row in engine.scan(left[3], b"k", 4)] == left[4:8]
-    assert [row.key for row in engine.scan(left[7], b"k", 4)] == left[8:]
-    assert list(engine.scan(left[8], b"k", 4)) == []
+    assert [row.key for row in scan_records(engine, b"", b"k", 4)] == left[:4]
+    assert [row.key for row in scan_records(engine, left[3], b"k", 4)] == left[4:8]
+    assert [row.key for row in scan_records(engine, left[7], b"k", 4)] == left[8:]
+    assert scan_records(engine, left[8], b"k", 4) == []
 
 
 # ---- the hash tree -----------------------------------------------------------------------------

@@ -19,7 +19,8 @@ from kvnode import config
 from kvnode.core.state.outbox import Turn
 from kvnode.core.values.hashtree import leaves_of
 from kvnode.core.values.leafsets import LeafHashes, LeafSet, each_leaf, leaf_set, short_hashes
-from kvnode.core.values.store import HOLE, Hint, Store, Unreadable
+from kvnode.core.values.order import span_after
+from kvnode.core.values.store import HOLE, Hint, Store, Unreadable, each_row
 from kvnode.core.values.versions import merge_held
 from kvnode.protocol.backup.snapshots import SnapshotPage
 
@@ -145,26 +146,10 @@ class FrozenView:
             start, run = self._ahead[kind]
             if start <= after and (not run.rows or after < next(iter(run.rows))):
                 return run
-        if kind == REGISTER:
-            run = self._cut(self._store.scan_registers(after, b"", self._limit))
-        else:
-            run = self._cut(self._scanned_records(after))
+        span = span_after(after, b"")
+        run = self._cut(each_row(self._store, span, self._limit, registers=kind == REGISTER))
         self._ahead[kind] = after, run
         return run
-
-    def _scanned_records(self, after: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """A scan ends at a damaged record, so another one goes on after it."""
-        while True:
-            try:
-                for row in self._store.scan(after, b"", self._limit):
-                    yield row.key, row.held.blob
-            except Unreadable as error:
-                if not error.args:
-                    raise
-                (after,) = error.args
-                yield after, HOLE
-            else:
-                return
 
     def restart(self) -> None:
         """Forget what was read ahead from a table that is being rebuilt."""

@@ -41,9 +41,9 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.core.state.registerlog import RegisterLog
 from kvnode.core.state.unsynced import UnsyncedVotes
-from kvnode.core.values.order import KeySpan
+from kvnode.core.values.order import KeySpan, span_after
 from kvnode.core.values.rowpages import RowPage, overlaid
-from kvnode.core.values.store import GONE, HOLE, Aside, Hint, Store, Unreadable, is_hole
+from kvnode.core.values.store import GONE, HOLE, Aside, Hint, Store, Unreadable, each_row, is_hole
 from kvnode.core.values.versions import Held, merge_held
 from kvnode.protocol.consensus import KeyVote
 from kvnode.protocol.messages import Message, ReplicaWritten
@@ -478,6 +478,6 @@ class Outbox:
 
 def _any(store: Store) -> bool:
     try:
-        return any(store.scan_registers(b"", b"", 1))
+        return any(each_row(store, span_after(b"", b""), 1, registers=True))
     except Unreadable:
         return True

@@ -28,7 +28,7 @@ from kvnode.core.values.order import KeyOrder, KeySpan
 from kvnode.core.values.rowfile import SpanRow, build_file, check_file
 from kvnode.core.values.rowpages import RowPage, record_page, register_page
 from kvnode.core.values.scratch import MemoryScratch
-from kvnode.core.values.store import GONE, HOLE, ROOMY, Aside, Stored, Unreadable
+from kvnode.core.values.store import GONE, HOLE, ROOMY, Aside, Unreadable
 from kvnode.core.values.tombstones import TombstoneCount
 from kvnode.core.values.versions import Held
 from kvnode.protocol.redis.databases import PAGES_HEADER
@@ -94,13 +94,6 @@ class Contents:
     def prefetch(self, keys: Iterable[bytes]) -> None:
         """Nothing to do: all is in memory."""
 
-    def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterable[Stored]:
-        """Up to `limit` records above `after` whose key starts with `prefix`, in byte order."""
-        keys = self._order.page(after, prefix, limit)
-        if not self.damaged.isdisjoint(keys):
-            return (Stored(key, self.get(key) or GONE) for key in keys)
-        return [Stored(key, self.records[key]) for key in keys]
-
     def leaf(self, leaf: int) -> list[tuple[bytes, Held | None]]:
         """The keys and records in a leaf of the tree, in byte order; None for a damaged record."""
         return [
@@ -130,13 +123,6 @@ class Contents:
         """The register of each key; None for a damaged one."""
         kept, damaged = self.kept_registers, self.damaged_registers
         return [None if key in damaged else kept.get(key, b"") for key in keys]
-
-    def scan_registers(
-        self, after: bytes, prefix: bytes, limit: int
-    ) -> Iterable[tuple[bytes, bytes | None]]:
-        """Up to `limit` registers above `after` whose key starts with `prefix`, in byte order."""
-        keys = self._register_order.page(after, prefix, limit)
-        return [(key, self._register_or_none(key)) for key in keys]
 
     def rows_between(self, span: KeySpan, limit: int, *, registers: bool) -> RowPage:
         """The first `limit` records or registers of a span."""

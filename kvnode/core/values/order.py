@@ -10,8 +10,7 @@ sorts more than a bounded number of keys. Never: knows a key twice, or forgets o
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
-from heapq import nsmallest
+from bisect import bisect_left
 from typing import NamedTuple
 
 from kvnode import config
@@ -53,20 +52,6 @@ class KeyOrder:
         self._sealed: list[list[bytes]] = []
         self.fresh: list[bytes] = []
         """Append here each key that is new to the dict."""
-
-    def page(self, after: bytes, prefix: bytes, limit: int) -> list[bytes]:
-        """Up to `limit` keys above `after` that start with `prefix`, in byte order."""
-        self._sort_some()
-        end = upper_bound(prefix)
-        found: list[bytes] = []
-        for run in (*self._sealed, *self._runs):
-            start = bisect_right(run, after) if after >= prefix else bisect_left(run, prefix)
-            stop = len(run) if end is None else bisect_left(run, end)
-            found += run[start : min(stop, start + limit)]
-        if self.fresh:
-            found += nsmallest(limit, (k for k in self.fresh if k > after and k.startswith(prefix)))
-        found.sort()
-        return found[:limit]
 
     def between(self, span: KeySpan, limit: int) -> list[bytes]:
         """The first `limit` keys of a span, in its direction."""

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Iterable, Iterator
 from typing import Protocol
 
-from kvnode.core.values.order import KeyOrder
+from kvnode.core.values.order import KeyOrder, span_after
 
 
 class ScratchFailed(Exception):
@@ -51,7 +51,8 @@ class MemoryScratch:
                 self._order.fresh.append(key)
 
     def rows(self, after: bytes, limit: int) -> Iterator[tuple[bytes, bytes]]:
-        return ((key, self._rows[key]) for key in self._order.page(after, b"", limit))
+        keys = self._order.between(span_after(after, b""), limit)
+        return ((key, self._rows[key]) for key in keys)
 
     def close(self) -> None:
         self._rows.clear()

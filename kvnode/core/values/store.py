@@ -1,6 +1,6 @@
 """The store as the core sees it: the port every engine serves, and the values that pass through it.
 
-Promises: what `get`, `scan`, `register` and `fact` show is durable. Never: hides damage: what
+Promises: what `get`, `rows_between`, `register` and `fact` show is durable. Never: hides damage: what
 cannot be read is `Unreadable`, or None where a list is asked for.
 """
 
@@ -11,6 +11,7 @@ from typing import Protocol, TypeAlias
 
 from msgspec import Struct
 
+from kvnode import config
 from kvnode.core.values.bulk import (
     CheckedRows,
     EngineJob,
@@ -49,13 +50,6 @@ CUT_KNOWN = "cut-known"
 
 ROOMY, FULL, OVERFULL, EXHAUSTED = range(4)
 """How full a disk is. `core/admission/diskfull.py` says what a node does at each level."""
-
-
-class Stored(Struct, frozen=True, gc=False):
-    """A key and what is held of it."""
-
-    key: bytes
-    held: Held
 
 
 class Hint(Struct, frozen=True, gc=False):
@@ -120,14 +114,6 @@ class Store(Protocol):
         """These keys will be read in a moment. It changes nothing that `get` shows or raises."""
         ...
 
-    def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterable[Stored]:
-        """Up to `limit` keys above `after` that start with `prefix`, in byte order.
-
-        They are read as the caller takes them, which must be within the same turn. Raises
-        `Unreadable` with the key at a damaged row, and without one where the keys cannot be read.
-        """
-        ...
-
     def leaf(self, leaf: int) -> list[tuple[bytes, Held | None]]:
         """All keys in a leaf of the tree and what is held of them, in byte order; None for a
         damaged copy.
@@ -164,16 +150,6 @@ class Store(Protocol):
 
     def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """The `register` of each key; None for a damaged one."""
-        ...
-
-    def scan_registers(
-        self, after: bytes, prefix: bytes, limit: int
-    ) -> Iterable[tuple[bytes, bytes | None]]:
-        """Up to `limit` registers of keys above `after` that start with `prefix`, in byte order;
-        None for a damaged one. They are read as those of `scan` are.
-
-        Raises `Unreadable` if not even the keys can be read.
-        """
         ...
 
     def due_keys(
@@ -224,6 +200,25 @@ class Store(Protocol):
     def fact(self, name: str) -> bytes:
         """What was last noted under this name, and is durable; empty if nothing was."""
         ...
+
+
+def each_row(
+    store: Store, span: KeySpan, first_page: int, *, registers: bool
+) -> Iterator[tuple[bytes, bytes]]:
+    """The keys and rows of a span, without dropped ones. A damaged row is `HOLE`, and so is a lost
+    register of which nothing is known.
+
+    Pages are read as the caller takes their rows, which must be within one turn. `first_page` is how
+    many rows the caller expects to take. Raises `Unreadable` if not even the keys can be read.
+    """
+    limit = first_page
+    while True:
+        page = store.rows_between(span, limit, registers=registers)
+        yield from ((key, row) for key, row in page.rows.items() if row)
+        if not page.end:
+            return
+        span = span.beyond(page.end)
+        limit = max(limit, config.SCAN_PAGE_MAX)
 
 
 class Unreadable(Exception):

@@ -7,9 +7,11 @@ all in one commit. Never: does that twice, or to a directory that was made with 
 from __future__ import annotations
 
 import selectors
-import sys
 
-from kvnode.core.values.store import GONE, Aside, Unreadable
+from kvnode import config
+from kvnode.core.values.order import span_after
+from kvnode.core.values.store import GONE, HOLE, Aside, Unreadable, each_row
+from kvnode.core.values.versions import merge_held
 from kvnode.protocol.redis.databases import MARK, stored_key
 from kvnode.shell.store import WAY_OUT, Engine, StoreFailed
 
@@ -25,14 +27,17 @@ def escape_keys(engine: Engine) -> bool:
     """
     if engine.fact(ESCAPED):
         return False
+    span = span_after(BELOW_MARK, MARK)
     try:
-        records = {row.key: row.held for row in engine.scan(BELOW_MARK, MARK, sys.maxsize >> 1)}
-        found = list(engine.scan_registers(BELOW_MARK, MARK, sys.maxsize >> 1))
+        blobs = dict(each_row(engine, span, config.SCAN_PAGE_MAX, registers=False))
+        registers = dict(each_row(engine, span, config.SCAN_PAGE_MAX, registers=True))
+        for key in [key for key, register in registers.items() if register == HOLE]:
+            engine.register(key)  # raises if it is damaged, and not stored as a hole
     except Unreadable as error:
         raise StoreFailed(DAMAGED) from error
-    registers = {key: register for key, register in found if register is not None}
-    if len(registers) < len(found):
+    if HOLE in blobs.values():
         raise StoreFailed(DAMAGED)
+    records = {key: merge_held(None, blob) for key, blob in blobs.items()}
     hints = {of: hint for of, hint in engine.hints().items() if of[1] >= MARK and hint is not None}
     if not (records or registers or hints):
         return False

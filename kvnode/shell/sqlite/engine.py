@@ -45,7 +45,7 @@ from kvnode.core.values.damage import (
 from kvnode.core.values.hashtree import HashTree, leaf_of
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.rowpages import RowPage
-from kvnode.core.values.store import CUT, OVERFULL, ROOMY, Aside, Hint, HintKey, Stored
+from kvnode.core.values.store import CUT, OVERFULL, ROOMY, Aside, Hint, HintKey
 from kvnode.core.values.versions import Held
 from kvnode.protocol.reports import PINNED_WAL
 from kvnode.protocol.ring import Ring
@@ -357,12 +357,6 @@ class SqliteEngine:
         """Read by one statement those of these records that are not in memory."""
         self._layers.prefetch(keys)
 
-    def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterator[Stored]:
-        """Up to `limit` records above `after` whose key starts with `prefix`, in byte order. Raises
-        `Unreadable`.
-        """
-        return self._layers.scan(after, prefix, limit)
-
     def leaf(self, leaf: int) -> list[tuple[bytes, Held | None]]:
         """The keys and records in a leaf; None for a damaged record. Raises `Unreadable`."""
         return self._layers.rows_in(leaf).records if self._layers.records_kept else []
@@ -397,16 +391,6 @@ class SqliteEngine:
         """The register of each key; None for a damaged one."""
         self._flusher.served = True
         return self._layers.registers_of(keys)
-
-    def scan_registers(
-        self, after: bytes, prefix: bytes, limit: int
-    ) -> Iterable[tuple[bytes, bytes | None]]:
-        """Up to `limit` registers above `after` whose key starts with `prefix`; None for a damaged
-        one.
-
-        Raises `Unreadable` when not even the keys can be told.
-        """
-        return self._layers.scan_registers(after, prefix, limit)
 
     def rows_between(self, span: KeySpan, limit: int, *, registers: bool) -> RowPage:
         """The first records or registers of a span. Raises `Unreadable`."""

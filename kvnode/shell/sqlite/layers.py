@@ -45,7 +45,6 @@ from __future__ import annotations
 import contextlib
 import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import islice
 from typing import Any
 
 from msgspec import Struct
@@ -76,11 +75,11 @@ from kvnode.core.values.marks import (
     terms_of_one,
     unknown_mark,
 )
-from kvnode.core.values.order import KeySpan
+from kvnode.core.values.order import KeySpan, span_after
 from kvnode.core.values.rowpages import RowPage, overlaid, record_page, register_page
-from kvnode.core.values.store import GONE, HOLE, Aside, Hint, HintKey, Stored, Unreadable
+from kvnode.core.values.store import GONE, HOLE, Aside, Hint, HintKey, Unreadable
 from kvnode.core.values.tombstones import TombstoneCount
-from kvnode.core.values.versions import Held
+from kvnode.core.values.versions import Held, merge_held
 from kvnode.protocol.redis.databases import PAGES_HEADER
 from kvnode.shell.disk.cache import HotCache
 from kvnode.shell.disk.fingerprints import Fingerprints
@@ -302,60 +301,19 @@ class Layers:
         self._fingerprints.remember(leaf, [entry[0] for entry in entries])
         return True
 
-    def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterator[Stored]:
-        """Up to `limit` records above `after` whose key starts with `prefix`, in byte order. Raises
-        `Unreadable`.
-        """
-        pages = self._pages(after, prefix, limit, registers=False)
-        return islice((row for page in pages for row in self._newest(*page)), limit)
-
-    def _pages(
-        self, after: bytes, prefix: bytes, limit: int, *, registers: bool
-    ) -> Iterator[tuple[list[bytes], dict[bytes, bytes]]]:
-        """The keys of any layer page by page, dropped ones included, and the table's rows for them."""
-        while True:
-            keys, rows, after = self._page(after, prefix, limit, registers=registers)
-            yield keys, rows
-            if not after:
-                return
-            limit = config.SCAN_PAGE_MAX
-
-    def _page(
-        self, after: bytes, prefix: bytes, limit: int, *, registers: bool
-    ) -> tuple[list[bytes], dict[bytes, bytes], bytes]:
-        """One such page, and the key after which more may come."""
-        rows, end = self.table.rows(after, prefix, limit, registers=registers)
-        keys = set(rows)
-        for layer in (self.frozen, self.memtable):
-            fresh = (layer.register_order if registers else layer.order).page(after, prefix, limit)
-            keys.update(fresh)
-            if fresh and len(fresh) == limit:
-                end = min(end or fresh[-1], fresh[-1])
-        return sorted(filter(end.__ge__, keys) if end else keys), rows, end
-
-    def _newest(self, keys: list[bytes], rows: dict[bytes, bytes]) -> Iterator[Stored]:
-        newest, frozen = self._held, self.frozen.records
-        for key in keys:
-            held = newest.get(key) or frozen.get(key)
-            # The table's row is decoded last: if the key was written since, damage to the row does
-            # not matter.
-            if held is None:
-                held = self.table.decode(key, rows[key])
-            if held is not GONE:
-                yield Stored(key, held)
-
     def readable_rows(
         self, after: bytes, *, registers: bool
     ) -> tuple[dict[bytes, Held | bytes], bytes]:
         """The readable rows of the next page, and its last key; none at the end. Raises `Unreadable`."""
-        keys, rows, end = self._page(after, b"", config.RECOUNT_ROWS, registers=registers)
-        if registers:
-            return {key: row for key, row in self._newest_registers(keys, rows) if row}, end
-        records: dict[bytes, Held | bytes] = {}
-        for key in keys:
-            with contextlib.suppress(Unreadable):
-                records.update((key, row.held) for row in self._newest([key], rows))
-        return records, end
+        page = self.rows_between(span_after(after, b""), config.RECOUNT_ROWS, registers=registers)
+        rows: dict[bytes, Held | bytes] = {}
+        for key, row in page.rows.items():
+            if row and row != HOLE:
+                rows[key] = row if registers else merge_held(None, row)
+            elif row and registers:  # damaged, or stored as a hole of which nothing is known
+                with contextlib.suppress(Unreadable):
+                    rows[key] = self.register(key)
+        return rows, page.end
 
     def rows_in(self, leaf: int) -> LeafRows:
         """The rows of a leaf, read past the cache. Raises `Unreadable` if they may not be all."""
@@ -467,39 +425,23 @@ class Layers:
                 continue
         return loaded
 
-    def scan_registers(
-        self, after: bytes, prefix: bytes, limit: int
-    ) -> Iterator[tuple[bytes, bytes | None]]:
-        """`scan` for registers; None for a damaged one. Raises `Unreadable` for damaged keys."""
-        pages = self._pages(after, prefix, limit, registers=True) if self._registers_kept else ()
-        return islice((row for page in pages for row in self._newest_registers(*page)), limit)
-
     def rows_between(self, span: KeySpan, limit: int, *, registers: bool) -> RowPage:
         """`Store.rows_between`."""
-        page = self.table.checked_rows(span, limit, registers=registers)
+        if registers and not self._registers_kept:
+            return RowPage({})
+        layers = self.frozen, self.memtable
+        replaced = [layer.registers if registers else layer.records for layer in layers]
+        page = self.table.checked_rows(span, limit, replaced, registers=registers)
         if registers and HOLE in page.rows.values():
             for key in [key for key, row in page.rows.items() if row == HOLE]:
                 self.cache.take_register(key)  # as in `_read_leaf`
-        for layer in (self.frozen, self.memtable):
+        for layer in layers:
             if registers:
                 newer = register_page(layer.register_order, layer.registers, span, limit)
             else:
                 newer = record_page(layer.order, layer.records, span, limit)
             page = overlaid(page, newer, span)
         return page
-
-    def _newest_registers(
-        self, keys: list[bytes], rows: dict[bytes, bytes]
-    ) -> Iterator[tuple[bytes, bytes | None]]:
-        for key in keys:
-            register = self.memtable.registers.get(key, self.frozen.registers.get(key))
-            if (
-                register is None
-                and (register := self.table.decode_register(key, rows[key])) is None
-            ):
-                self.cache.take_register(key)  # as in `_read_leaf`
-            if register != b"":
-                yield key, register
 
     def register_leaves(self, start: int, end: int) -> Iterator[int]:
         """The leaves from `start` to before `end` that may have a register, in order."""

@@ -143,12 +143,20 @@ class Table(ABC):
         """
         return self._visible_rows(span_after(after, prefix), limit, registers)
 
-    def checked_rows(self, span: KeySpan, limit: int, *, registers: bool) -> RowPage:
-        """`Store.rows_between` for the table alone."""
+    def checked_rows(
+        self, span: KeySpan, limit: int, replaced: Sequence[Container[bytes]], *, registers: bool
+    ) -> RowPage:
+        """`Store.rows_between` for the table alone.
+
+        replaced: the keys that were written since. Damage to their rows does not matter, and is not counted.
+        """
         rows, end = self._visible_rows(span, limit, registers)
         try:
             opened = (registers_in_rows if registers else records_in_rows)(rows, rows.values())
         except Damaged:
+            rows = {
+                key: row for key, row in rows.items() if not any(key in keys for keys in replaced)
+            }
             opened = [self._checked_row(key, row, registers) for key, row in rows.items()]
         return RowPage(dict(zip(rows, opened, strict=True)), end)
 

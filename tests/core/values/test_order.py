@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvnode.core.values.order import KeyOrder
+from kvnode.core.values.order import KeyOrder, span_after
 
 KEYS = st.binary(min_size=1, max_size=3)
 
@@ -20,5 +20,7 @@ def test_a_page_is_the_beginning_of_all_sorted_keys(steps: dict[bytes, str], aft
             order.seal()
             assert len(order.fresh) < 2
         elif then == "page":
-            order.page(b"", b"", 1)
-    assert order.page(after, b"", 5) == sorted(key for key in steps if key > after)[:5]
+            order.between(span_after(b"", b""), 1)
+    assert (
+        order.between(span_after(after, b""), 5) == sorted(key for key in steps if key > after)[:5]
+    )

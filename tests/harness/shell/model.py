@@ -40,6 +40,7 @@ from kvnode.shell.disk.worker import Worker
 from kvnode.shell.engines import open_engine
 from kvnode.shell.sqlite.migration import STAGE
 from tests.harness.shell.sqlite import connect_with_old_limit, edit, neighbours
+from tests.harness.shell.store import first_rows, scan_registers
 
 KEYS = [*(b"k%02d" % number for number in range(50)), *neighbours(8), b"long" * 900, b"\xff"]
 GROUPS = [KEYS[start::4] for start in range(4)]
@@ -62,8 +63,10 @@ def as_held(blob):
 
 
 def read_state(engine):
-    state = {("record", row.key): row.held.blob for row in engine.scan(b"", b"", 10**6)}
-    state |= {("register", key): row for key, row in engine.scan_registers(b"", b"", 10**6)}
+    state = {
+        ("record", key): row for key, row in first_rows(engine, b"", b"", 10**6, registers=False)
+    }
+    state |= {("register", key): row for key, row in scan_registers(engine, b"", b"", 10**6)}
     state |= {("hint", key): hint.held.blob for (_, key), hint in engine.hints().items()}
     return state | {("fact", name): engine.fact(name) for name in FACTS if engine.fact(name)}
 

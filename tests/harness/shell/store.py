@@ -6,12 +6,14 @@ import itertools
 import select
 import time
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from kvnode.config import Settings
 from kvnode.core.values.consensus import Register, encode_register
 from kvnode.core.values.hashtree import LEAVES, HashTree, Span, leaf_of
 from kvnode.core.values.marks import weigh
-from kvnode.core.values.store import Stored
+from kvnode.core.values.order import span_after
+from kvnode.core.values.store import HOLE, Store, Unreadable, each_row
 from kvnode.core.values.versions import Held, held_of
 from kvnode.protocol.ring import SLOTS
 from kvnode.protocol.types import Ballot, Version, encode_record
@@ -36,11 +38,41 @@ def wait(engine: Engine, turn: int) -> None:
         poller.poll(250)
 
 
+class Stored(NamedTuple):
+    """A key and what is held of it."""
+
+    key: bytes
+    held: Held
+
+
+def first_rows(store: Store, after: bytes, prefix: bytes, limit: int, *, registers: bool) -> list:
+    """Up to `limit` keys above `after` that start with `prefix`, each with its row."""
+    rows = each_row(store, span_after(after, prefix), limit, registers=registers)
+    return list(itertools.islice(rows, limit))
+
+
+def scan_registers(store: Store, after: bytes, prefix: bytes, limit: int) -> list:
+    """The `first_rows` of registers."""
+    return first_rows(store, after, prefix, limit, registers=True)
+
+
+def scan_records(store: Store, after: bytes, prefix: bytes, limit: int) -> list[Stored]:
+    """The `first_rows` of records, each of which `get` must show too. Raises `Unreadable` at a damaged one."""
+    found = []
+    for key, blob in first_rows(store, after, prefix, limit, registers=False):
+        if blob == HOLE:
+            raise Unreadable(key)
+        record = store.get(key)
+        assert record is not None and record.blob == blob, key
+        found.append(Stored(key, record))
+    return found
+
+
 def everything(engine: Engine, prefix: bytes = b"", page: int = 7) -> list[Stored]:
     """All that a scan finds, page by page."""
     found: list[Stored] = []
     after = b""
-    while rows := list(engine.scan(after, prefix, page)):
+    while rows := scan_records(engine, after, prefix, page):
         found += rows
         after = rows[-1].key
     return found
@@ -54,7 +86,7 @@ def assert_tree_is_exact(engine: Engine, ever: Iterable[bytes], what: str) -> No
     tree = HashTree()
     for row in rows:
         tree.change(row.key, b"", row.held.digest)
-    for key, register in engine.scan_registers(b"", b"", 10_000):
+    for key, register in scan_registers(engine, b"", b"", 10_000):
         tree.change(key, b"", weigh(register).mark)
     wrong = [slot for slot in range(SLOTS) if engine.tree.page(slot) != tree.page(slot)]
     assert not wrong, f"{what}: the leaves of slots {wrong} are wrong"

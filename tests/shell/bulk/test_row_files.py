@@ -26,7 +26,15 @@ from kvnode.shell.engines import open_engine
 from tests.harness.shell.engines import ENGINE_CASES
 from tests.harness.shell.rowfiles import file_of, files_of, finished, fuzz, incoming, taken_in
 from tests.harness.shell.sqlite import as_stored, edit, neighbours, settle
-from tests.harness.shell.store import SMALL, assert_tree_is_exact, everything, held, register, wait
+from tests.harness.shell.store import (
+    SMALL,
+    assert_tree_is_exact,
+    everything,
+    held,
+    register,
+    scan_registers,
+    wait,
+)
 
 ON_DISK = pytest.mark.parametrize("name", ENGINE_CASES[:2])
 EACH_TURN = Settings(memtable_bytes=0)
@@ -41,7 +49,7 @@ def contents(engine):
     """All that can be seen of a store."""
     records = [(row.key, row.held.blob) for row in everything(engine, page=50)]
     registers = [
-        (key, decode_register(kept)) for key, kept in engine.scan_registers(b"", b"", 9_999)
+        (key, decode_register(kept)) for key, kept in scan_registers(engine, b"", b"", 9_999)
     ]
     stats = engine.stats()
     assert stats.counters.get("registers", len(registers)) == len(registers)
