@@ -46,7 +46,7 @@ from kvnode.core.metering.instruments import Presence
 from kvnode.core.registers.acceptor import Acceptor
 from kvnode.core.registers.batches import RoundBatches
 from kvnode.core.registers.choice import as_of
-from kvnode.core.registers.intents import blocks, intent_of
+from kvnode.core.registers.intents import blocks
 from kvnode.core.registers.lanes import Lanes
 from kvnode.core.registers.onetrip import ONE_TRIP_PROTOCOL, OneTripWrites
 from kvnode.core.registers.outcomes import (
@@ -445,10 +445,6 @@ class Proposer:
         if type(one.ask) is Put and not one.ask.forwarded:
             local.contention.note_lock(key, intent, local.now)
         one.maybe_applied, one.proposals = False, {}  # the intent was chosen over them
-        if type(one.ask) is Put and local.contention.gives_way(intent_of(one.ask), intent):
-            one.answer(local, one.failed(local, causes.KEYS_IN_USE()))
-            self._over(one)
-            return
         if self.remote.is_remote(one):
             if not intent.committed:
                 self.remote.note_contention(one)

@@ -35,17 +35,11 @@ class Contention:
         """The first is the next to end."""
         self.own_intents = range(0)
         """The ids of this node's transactions since its boot."""
-        self.giving_way: set[int] = set()
-        """Those of them that wait for no other node's lock, because they can go to a leader."""
 
     def note_lock(self, key: bytes, intent: Intent, now: Millis) -> None:
         """A write of this node has met a lock."""
         if intent.id not in self.own_intents:
             self.mark(key, now)
-
-    def gives_way(self, own: Intent | None, met: Intent) -> bool:
-        """Whether a hold of this node fails at a lock, instead of waiting."""
-        return own is not None and own.id in self.giving_way and met.id not in self.own_intents
 
     def mark(self, key: bytes, now: Millis) -> None:
         """A key is contended for a while from now."""
@@ -67,7 +61,12 @@ class Contention:
             self.keys[key].locks_until = now + config.CONTENDED_MS
 
     def takes_locks(self, key: bytes, now: Millis) -> bool:
-        """Whether the transactions on a key had better not try a record."""
+        """Whether the transactions on a key had better not try a record.
+
+        A series of commits by a record can learn of another node's writer by being outbid after it has
+        staged. Each such commit has to be settled by rounds, for which the writer waits, too. Locks let
+        that writer in by its rank: beside a steady one, both sides get up to a quarter more done.
+        """
         return key in self.keys and now < self.keys[key].locks_until
 
     def quick_owners(self, key: bytes) -> Collection[NodeId]:

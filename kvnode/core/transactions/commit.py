@@ -80,7 +80,7 @@ class BatchHost(Protocol):
     def claim(self, commit: BatchCommit, keys: Iterable[bytes]) -> bool:
         """Give a batch its undeclared keys. False if its transactions have gone back into the queue."""
 
-    def gives_way(self, commit: BatchCommit, *, if_contended: bool = False) -> bool:
+    def gives_way(self, commit: BatchCommit) -> bool:
         """Whether an aborted batch had better go to another node than try again."""
 
     def finish(self, commit: BatchCommit, result: Reply | Failed) -> None:
@@ -441,13 +441,10 @@ class BatchCommit:
             attempt = Attempt(local, writes, first.request.watched, self._deadline)
             if len(keys) + self.planner.batch.pages_read > config.RENEWED_KEYS_MIN:
                 host.tasks.start(attempt.keep_alive(host.tasks), NOBODY)
-            if tries == config.TRANSACTION_TRIES and host.gives_way(self, if_contended=True):
-                local.contention.giving_way.add(intent.id)
             try:
                 result = yield from self._attempt(attempt, plan)
             finally:
                 attempt.under_way = False
-                local.contention.giving_way.discard(intent.id)
             self.planner.failed_keys = attempt.failed_keys
             if first.has_scripts and not attempt.failed_keys.isdisjoint(local.contention.keys):
                 for key in first.keys:  # the next script of that queue may meet another job's key

@@ -334,13 +334,10 @@ class CommitQueue:
             else:
                 each.answer(HANDED_BACK if each.receipt and result else pack_reply(result))
 
-    def gives_way(self, commit: BatchCommit, *, if_contended: bool = False) -> bool:
-        """Whether an aborted batch had better go to another node than try again.
-
-        if_contended: whether it would, after a conflict.
-        """
+    def gives_way(self, commit: BatchCommit) -> bool:
+        """Whether an aborted batch had better go to another node than try again."""
         contended = self.local.contention.keys.keys()
-        if not if_contended and any(contended.isdisjoint(each.keys) for each in commit.members):
+        if any(contended.isdisjoint(each.keys) for each in commit.members):
             return False
         return all(
             not each.requeued and self.forwarding.leader_for(each, contended=True)
