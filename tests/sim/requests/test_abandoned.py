@@ -289,9 +289,19 @@ def test_the_waits_of_a_large_write_for_its_turns_to_be_read_add_up(world, monke
     assert value(world) == b"first"
 
 
-def test_a_write_that_was_due_for_the_next_turn_does_not_outlast_a_stall(world):
+def test_a_write_that_was_due_for_the_next_turn_does_not_outlast_a_stall(world, monkeypatch):
+    """It does not even enter the node, whose own rule would stop it only later."""
     wire, ports = connected(world), world.node("n1").door.ports
     wire.send([(b"GET", b"other"), (b"SET", b"k", b"late")], lambda _: None, whole=True)
     world.run_until(lambda: ports.ready)
+    entered, receive = [], ports.receive
+
+    def noting(now, wall):
+        requests = list(receive(now, wall))
+        entered.extend(requests)
+        return requests
+
+    monkeypatch.setattr(ports, "receive", noting)
     stall(world, LONG_MS, wire.leave)
     assert value(world) == b"first"
+    assert entered == []
