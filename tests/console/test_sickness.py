@@ -11,6 +11,7 @@ from kvctl.console.model.view import ClusterView, advance
 from kvctl.console.screens.overview import answer_lines
 from kvctl.console.text.ringpicture import RingStyle, ring_lines, scale_text
 from kvctl.console.text.ringscene import RingScene
+from kvctl.console.text.status import State, status_lines
 from kvctl.console.widgets.tones import text_of
 from kvnode.core.placement.founding import found
 from kvnode.protocol.reports import HintsFor
@@ -109,3 +110,11 @@ def test_no_delivery_is_announced_across_a_dead_link_or_to_a_hanging_disk(links,
 
 def test_the_troubles_name_the_direction_of_a_link():
     assert troubles_of(viewed(ONE_WAY), WALL)[0].what == "the link from n2 to n4 is dead one way"
+
+
+def test_the_header_does_not_say_no_faults_beside_a_real_one():
+    def header(view):
+        return text(status_lines(State(), view, WALL, 80))
+
+    assert "no faults" in header(viewed())
+    assert "no fault injected" in header(viewed(n1={"commit_wait_ms": 8_000}))

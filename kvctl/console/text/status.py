@@ -159,7 +159,7 @@ def _figures(view: ClusterView, width: int, hinted_ago_ms: int) -> list[Part]:
 def _faults(view: ClusterView) -> list[Part]:
     if view.faults:
         return [Part(0, (f"faults {len(view.faults)} ", "warn"))]
-    return [Part(0, ("no faults ", "dim"))]
+    return [Part(0, ("no fault injected " if view.quorums.sickness else "no faults ", "dim"))]
 
 
 def fitted(left: Sequence[Part], right: Sequence[Part], width: int) -> Line:
