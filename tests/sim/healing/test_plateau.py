@@ -12,6 +12,7 @@ from kvnode.config import Settings
 from kvnode.core.state.floors import for_ballots
 from kvnode.core.values.consensus import decode_register
 from kvnode.core.values.order import KeyOrder
+from kvnode.protocol.redis.databases import TABLES_HEADER
 from kvnode.protocol.ring import partition_of
 from kvnode.sim.world.world import World
 from tests.harness.cases import later
@@ -192,13 +193,26 @@ def test_a_node_whose_clock_was_behind_at_its_first_start_drops_expired_values()
     assert counted(world) == [1] * 3
 
 
+def noted_passes(monkeypatch: pytest.MonkeyPatch) -> list[object]:
+    """Gets each span of keys that is read from now on, but for those in which tables keep their jobs."""
+    spans: list[object] = []
+    between = KeyOrder.between
+
+    def noting(order, span, limit):
+        if span.low < TABLES_HEADER:
+            spans.append(span)
+        return between(order, span, limit)
+
+    monkeypatch.setattr(KeyOrder, "between", noting)
+    return spans
+
+
 def test_a_store_in_which_nothing_is_due_is_not_read(monkeypatch: pytest.MonkeyPatch) -> None:
     """Values that stay, a long time to live, and a tombstone within its grace."""
     world = started(Settings())
     ask(world, "n1", "SET stays v", "SET long v EX 3600", "SET gone v", "DEL gone")
     world.run(config.BALLOTS_DEAD_MS + 2_000)
-    pages: list[object] = []
-    monkeypatch.setattr(KeyOrder, "page", lambda *args: pages.append(args) or [])
+    pages = noted_passes(monkeypatch)
     monkeypatch.setattr(type(world.disk("n1")), "due_keys", lambda *args, **_: pages.append(args))
     world.run(3_000)
     assert not pages
@@ -207,8 +221,7 @@ def test_a_store_in_which_nothing_is_due_is_not_read(monkeypatch: pytest.MonkeyP
 def test_short_lived_keys_go_without_a_pass_over_the_store(monkeypatch: pytest.MonkeyPatch) -> None:
     world = started()
     ask(world, "n1", "SET stays v")
-    pages: list[object] = []
-    monkeypatch.setattr(KeyOrder, "page", lambda *args: pages.append(args) or [])
+    pages = noted_passes(monkeypatch)
     ask(world, "n1", *(f"SET k{n} v EX 1" for n in range(9)), "GETDEL missing")
     world.run(35_000)
     assert [set(node.disk.kept_registers) for node in world.nodes.values()] == [{b"stays"}] * 3
