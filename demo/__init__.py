@@ -81,7 +81,7 @@ def verdict(stage: Stage) -> None:
     """What the checker makes of all that the witness was told, through all of the stories."""
     stage.title("The checker's verdict on all of it", quiet=True)
     stage.say(
-        "All along, four other clients kept writing and reading keys of their own. A checker now "
+        "Meanwhile, four other clients wrote and read keys of their own. A checker now "
         "compares their history with what the nodes hold.",
         screen="overview",
     )

@@ -17,6 +17,7 @@ from random import Random
 from kvctl import Client
 from kvctl.scenarios.ending import look, quiet
 from kvctl.scenarios.live import LiveGround
+from kvnode.protocol.messages import Written
 from kvnode.sim.cases.case import AN_OWNER, Case, Load, PlannedFault, plan
 from kvnode.sim.cases.report import CaseReport
 from kvnode.sim.judge.check import Violation
@@ -28,6 +29,11 @@ SEED, LASTS_MS = 1, 1_200_000
 LOAD = Load(clients=4, keys=20, rate=25, scans=0, value_bytes=32, single=False, via=AN_OWNER)
 PREFIX = "witness:"
 LOOK_S, STOPS_WITHIN_S, CONVERGES_WITHIN_S = 0.1, 15.0, 60.0
+WRITES_MIN = 5
+
+
+def _writes(ground: LiveGround) -> int:
+    return sum(isinstance(call.result, Written) for call in ground.clients.calls)
 
 
 def _finish_requests(ground: LiveGround) -> None:
@@ -106,6 +112,8 @@ class Witness:
 
     def _watch(self, ground: LiveGround) -> None:
         clients = Clients(ground, self._case)
+        # A story may be short, or let them rest throughout, and the checker needs some writes.
+        ground.run_until(lambda: self._abandoned or _writes(ground) >= WRITES_MIN, STOPS_WITHIN_S)
         while not self._over.is_set():
             ground.run_until(lambda: self._over.is_set() or self._rests.is_set(), LOOK_S)
             if self._rests.is_set():
