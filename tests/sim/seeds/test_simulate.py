@@ -57,12 +57,15 @@ def test_a_minute_of_each_profile_keeps_every_promise(seed: int, profile: str, m
 
 @pytest.mark.slow
 def test_a_register_that_is_none_turns_a_strong_run_red(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A write that was outbid is proposed anew, whatever the register says of it."""
+    """A write that was outbid is proposed anew, whatever the register says of it.
+
+    An assertion of `next_version` ends each run, in some before a client has seen the repeated write.
+    """
     a_write_is_made_again(monkeypatch)
-    report = run(draw(1, "hostile", minutes=1, mode="strong", rate=200))
-    assert report.claims == {"linearizable", "invariants_hold"}  # `next_version` notices it, too
-    assert report.judgement.linearizable is False
-    assert not report.passed
+    reports = [run(draw(s, "hostile", minutes=1, mode="strong", rate=200)) for s in range(1, 9)]
+    assert all(not report.passed and "invariants_hold" in report.claims for report in reports)
+    seen = [report for report in reports if report.judgement.linearizable is False]
+    assert seen and all(report.claims == {"linearizable", "invariants_hold"} for report in seen)
 
 
 def test_a_past_that_lost_what_is_settled_still_shows_it(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -58,7 +58,7 @@ def promises_bind_nobody(patch: pytest.MonkeyPatch) -> None:
 
 PLANTED: dict[Callable[[pytest.MonkeyPatch], None], tuple[range, int]] = {
     reads_do_not_complete_what_they_show: (range(6, 11), 100),
-    a_write_is_made_again: (range(1, 3), 200),
+    a_write_is_made_again: (range(1, 9), 200),
     promises_bind_nobody: (range(1, 6), many(15, 60)),
 }
 """Each bug, seeds of which one at least shows it, and at how many operations a second."""
@@ -76,13 +76,13 @@ def test_a_store_that_is_no_register_fails(
     seeds, rate = PLANTED[plant]
     plant(monkeypatch)
     for seed in seeds:
-        if kvctl([*SHORT, "--seed", str(seed), "--profile", "hostile", "--rate", str(rate)]) == 1:
+        code = kvctl([*SHORT, "--seed", str(seed), "--profile", "hostile", "--rate", str(rate)])
+        said = told(capsys)
+        if said["linearizable"] is False:
             break
-        capsys.readouterr()
     else:
         raise AssertionError(f"not found by {seeds}")
-    said = told(capsys)
-    assert (said["linearizable"], said["verdict"]) == (False, "fail")
+    assert (code, said["verdict"]) == (1, "fail")
     claims = {violation["claim"] for violation in said["other"]}  # type: ignore[attr-defined]
     asserted = {"invariants_hold"} if plant is a_write_is_made_again else set()
     assert claims == {"linearizable"} | asserted
