@@ -666,7 +666,7 @@ class Session:
             if call.state is ENDED:
                 continue  # by the callback of another one
             if call.deadline + call.grace <= now:
-                self._routes.silent(call.address, now)
+                self._note_silence(call)
                 self._end_unanswered(call, causes.TIMEOUT(node=self._named(call.address)))
             elif now - call.sent_at > max(
                 PATIENCE_S_MIN, (call.deadline - call.sent_at) * config.PATIENCE
@@ -689,9 +689,17 @@ class Session:
             return
         if self._shuns_sicker_nodes(call) and not self._next_nodes(call):
             return  # it waits for sick owners itself, and they are no better choice
-        self._routes.silent(call.address, self.now)
+        self._note_silence(call)
         self._send_elsewhere(call.address)
         self._ask_another(call)
+
+    def _note_silence(self, call: Call) -> None:
+        """Avoid a request's node, unless it may only be waiting for sick owners.
+
+        Requests without a quorum wait at every sound node in turn, and would leave only the sick ones.
+        """
+        if not self._shuns_sicker_nodes(call):
+            self._routes.silent(call.address, self.now)
 
     def _retry_or_end(self, call: Call, why: Failure, *, maybe_applied: bool) -> None:
         """A request got no answer from its node, and no other one will come from there."""

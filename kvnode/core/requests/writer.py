@@ -282,7 +282,9 @@ class Writer:
             quorum.lose(peer)
             self._stand_ins.keep(rid, quorum, peer, None if batch.owned else put[2].held)
         if not batch.owned:
-            self.ledger.settle(rid, quorum, local.me, refusals.HINTS_FULL)
+            has_kept = local.me in (quorum.called or ())
+            why = "no other replica can be reached" if has_kept else refusals.HINTS_FULL
+            self.ledger.settle(rid, quorum, local.me, why)
 
     def _mint(
         self, client: Address, ask: Put, held: Held | None, past: Past | None, *, owned: bool

@@ -2,6 +2,8 @@
 
 import pytest
 
+from kvctl.client import requests
+from kvctl.client.call import Call
 from kvctl.client.errors import KvError
 from kvctl.client.watching import KeyWatch
 from kvctl.scenarios.blocking import SimClient
@@ -192,6 +194,33 @@ def test_the_last_sound_owner_gets_the_requests_and_no_hedge_leaves_it(first, se
     assert set(nodes) == {sound}
 
 
+@pytest.mark.parametrize(("first", "second"), PAIRS)
+def test_requests_without_a_quorum_drive_no_others_to_the_sick_nodes(first, second):
+    """Each sound node lets one time out, and is not silent for that."""
+    world = started()
+    client, (key,) = connected(world), keys_of(world, "n1", 1, also=["n2"])
+    others = {f"other{number}": b"v" for number in range(30)}
+    first(world, "n1")
+    second(world, "n2")
+    world.run(GOAL_MS)
+    client.admin.status()
+    pump = client.admin.pump()
+    session, deadline = pump.session, pump.clock() + 1
+    calls = [
+        Call(requests.put(session, 1_000, key, b"v", mode="strong"), deadline, node, grace=0)
+        for node in (requests.pin(session, name) for name in world.names[2:])
+    ]
+    for call in calls:
+        session.start(call)
+    while any(call.outcome is None for call in calls):
+        pump.turn(0.1)
+        session.tick()  # before the nodes' refusals are read
+    nodes = record_requests(client)
+    results = client.put_many(others)
+    assert not [result for result in results.values() if isinstance(result, KvError)]
+    assert set(nodes) == {"n3", "n4", "n5"}
+
+
 def test_a_node_that_owns_nothing_of_a_key_is_asked_if_all_its_owners_are_cut_off():
     world = started()
     client = connected(world)
@@ -201,6 +230,17 @@ def test_a_node_that_owns_nothing_of_a_key_is_asked_if_all_its_owners_are_cut_of
     client.admin.status()
     for _ in range(3):
         assert client.put("k", b"v").acked == 2
+
+
+def test_a_fallback_that_reaches_nobody_says_so():
+    """Its store of hints has room."""
+    world = started()
+    client = connected(world)
+    fallback = min(set(world.names) - set(world.owners("k")))
+    cut_off(world, fallback)
+    world.run(1_500)
+    with pytest.raises(KvError, match=f"{fallback}: no other replica can be reached"):
+        client.put("k", b"v", via=fallback)
 
 
 def test_of_nodes_that_name_each_other_the_one_with_the_most_links_is_asked():
