@@ -24,6 +24,9 @@ def test_a_cache_is_declared_used_and_removed(kvctl) -> None:
         assert b"not a cache" in kvctl("cache", "unset", "15", *at).err
         assert kvctl("cache", "set", "15", "4MB", "--memcached", "--yes", *at).code == 0
         assert memcached.get_many(["old", "kept"]) == {"old": b"1"}
+        with running.client() as client:
+            # Until the node has counted the keys that were there, new ones have no order among them.
+            assert eventually(lambda: reports_of(client.admin.status())[0].caches[0].keys == 1)
         for number in range(4):
             memcached.set(f"page{number}", bytes(990_000))
         assert eventually(lambda: cache.info()["evicted_keys"] == 2)
