@@ -15,7 +15,7 @@ import typer
 from kvctl.cli.line.command import Ctl, command
 from kvctl.client.errors import Refused
 from kvctl.effects import Reads
-from kvnode.config.textfile import private
+from kvctl.wholefile import replacing
 
 if TYPE_CHECKING:
     from kvctl.console.text.summary import Summary
@@ -49,8 +49,8 @@ def report(
         raise Refused(f"{out} exists", "--force, or --html OTHER")
     found = summarise(Recording(file))
     page = html_of(found)
-    with open(out, "w", encoding="utf-8", opener=private) as written:
-        written.write(page)
+    with replacing(out, keep_access=False) as written:
+        written.write(page.encode())
     if found.notice:
         ctl.note(f"{file}: {found.notice}")
     ctl.note(f"written: {out}")
