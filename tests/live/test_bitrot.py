@@ -42,7 +42,7 @@ class Load(threading.Thread):
         self.resting = {key: value_for(self.rng) for key in keys_of(self.prefix, 500)}
         self.changing = keys_of(b"changing:" + mode.encode(), 400)
         values = self.resting | {key: value_for(self.rng) for key in self.changing}
-        outcomes = self.client.put_many(values, mode=mode, timeout=30)
+        outcomes = self.client.put_many(values, mode=mode, timeout=30, return_errors=True)
         assert not [each for each in outcomes.values() if isinstance(each, KvError)]
         self.latest = {key: {value} for key, value in values.items()}
         """Key -> its last acknowledged value, and those of later writes with an unknown outcome."""
@@ -96,7 +96,7 @@ class Load(threading.Thread):
     def read_all(self):
         every = "all" if self.mode == "quorum" else None
         for key, item in self.client.get_many(
-            self.latest, mode=self.mode, r=every, timeout=30
+            self.latest, mode=self.mode, r=every, timeout=30, return_errors=True
         ).items():
             assert not isinstance(item, KvError), f"{key} still fails: {item}"
             self.judge(key, item)

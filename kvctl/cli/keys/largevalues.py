@@ -19,8 +19,6 @@ from contextlib import redirect_stdout
 from copy import copy
 from typing import TYPE_CHECKING
 
-from msgspec.structs import replace
-
 from kvctl.client.blocking import Client, next_window
 from kvctl.client.elements import ElementWalk
 from kvctl.client.errors import Conflict
@@ -157,7 +155,9 @@ class LargeValues:
                 value.parts.close()
         else:
             self._changed.append(key)
-        return replace(description, value=placeholder, meta=meta)
+        return Sibling(
+            placeholder, description.actor, description.time, description.expires_at, meta
+        )
 
     def show(self, ctl: Ctl, view: View) -> None:
         """Print a view of such items."""

@@ -100,7 +100,7 @@ def delete_all(
     errors: list[tuple[str | bytes, KvError]] = []
     receipts: list[Written] = []
     for batch in (found[i : i + CHUNK] for i in range(0, len(found), CHUNK)):
-        told = client.delete_many(batch, w=w, mode=mode)
+        told = client.delete_many(batch, w=w, mode=mode, return_errors=True)
         errors += [(k, error) for k, error in told.items() if isinstance(error, KvError)]
         receipts += [each for each in told.values() if not isinstance(each, KvError)]
     if report is not None:

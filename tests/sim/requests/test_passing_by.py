@@ -143,7 +143,7 @@ def test_a_busy_client_sends_nothing_to_a_sick_node_until_it_has_recovered(fault
         nodes.clear()
         until, failures = world.now_ms + ms, 0
         while world.now_ms < until:
-            results = client.put_many(dict.fromkeys(keys, b"v"))
+            results = client.put_many(dict.fromkeys(keys, b"v"), return_errors=True)
             failures += sum(isinstance(result, KvError) for result in results.values())
             world.run(200)
         return failures
@@ -216,7 +216,7 @@ def test_requests_without_a_quorum_drive_no_others_to_the_sick_nodes(first, seco
         pump.turn(0.1)
         session.tick()  # before the nodes' refusals are read
     nodes = record_requests(client)
-    results = client.put_many(others)
+    results = client.put_many(others, return_errors=True)
     assert not [result for result in results.values() if isinstance(result, KvError)]
     assert set(nodes) == {"n3", "n4", "n5"}
 
