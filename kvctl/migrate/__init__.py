@@ -3,6 +3,7 @@
 migration.py   copies a database in either direction, and compares both sides. Read this first
 extras.py      the keys that only the target has, and their deletion
 values.py      a key on its way, its fingerprint, and what both sides can do
+importwriter.py  writes the keys of any import, and keeps other values
 ourside.py     a database of the cluster
 redisside.py   a database of Redis; `redisreads.py` and `rediswrites.py` have the commands of each type
 redisstreams.py  reads consumer groups from Redis

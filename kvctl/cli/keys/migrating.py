@@ -120,6 +120,8 @@ class MoveRun:
         text = f"{counts.left_out:,} left out, {counts.different:,} different"
         if self._flags.delete_extra:
             text += ", so nothing was deleted"
+        if counts.different and not self._flags.overwrite:
+            hint += "; --overwrite replaces the keys that differ"
         raise Invalid(f"the copy is not complete: {text}", hint)
 
 
