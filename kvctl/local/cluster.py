@@ -40,6 +40,7 @@ from kvctl.local.spec import ClusterSpec as ClusterSpec
 from kvctl.local.spec import NodeSpec as NodeSpec
 from kvctl.local.spec import door_address as door_address
 from kvctl.output import suggest
+from kvnode.config.tomlfile import TomlError, read_toml
 from kvnode.protocol import causes, events
 
 if TYPE_CHECKING:
@@ -60,6 +61,7 @@ LOOK_S = 0.02
 FREE_BYTES_MIN = 1_000_000
 """The files of a node with an empty store take less than this."""
 LOG_LINES = 8
+UNENFORCED, UNENFORCED_VARIABLE = "allow_unenforced_settings", "KVNODE_ALLOW_UNENFORCED_SETTINGS"
 
 
 class Cluster:
@@ -247,12 +249,27 @@ class Cluster:
             "KVNODE_ALLOW_FLUSH": spec.allow_flush,
             "KVNODE_PRESET": spec.preset or None,
         }
+        if self._allows_unenforced_settings():
+            settings[UNENFORCED_VARIABLE] = True
         variables = {name: str(value) for name, value in settings.items() if value is not None}
         if self._isolated:
             variables = {name: "" for name in os.environ if name.startswith("KVNODE_")} | variables
         process = processes.spawn(command, directory, directory / "stderr", variables)
         write_whole(directory / "pid.json", process)
         return process
+
+    def _allows_unenforced_settings(self) -> bool:
+        """Whether to turn on `allow_unenforced_settings`, so that tests can replay the table
+        definitions of their applications. A user who has chosen a value keeps it.
+        """
+        if self.spec.secure or "dynamodb" not in self.spec.above:
+            return False
+        if os.environ.get(UNENFORCED_VARIABLE) and not self._isolated:
+            return False
+        try:
+            return not self.spec.config or UNENFORCED not in read_toml(self.spec.config)
+        except (OSError, TomlError):  # the node refuses that file, and says why
+            return False
 
     def end(self, name: str) -> bool:
         """Stop a node with SIGTERM. Returns False if it had to be killed."""
