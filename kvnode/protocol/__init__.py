@@ -22,7 +22,6 @@ spelling.py      how people write times, shares and rates
 wire.py          base and fields that all messages share, and the errors
 causes.py        every cause for which a request fails; `failures.py` has their types
 refusals.py      every reason for which a member refuses another
-legacy/          the sentences by which older releases decide
 rules.py         what each message declares: role, epoch rule, validation
 codec.py         frames: messages to bytes and back
 crc.py           the checksum of registers and of the log
@@ -30,7 +29,7 @@ context.py       the token that hands a client's knowledge back with its next wr
 authors.py       names of writes, by which several attempts are one write
 ranking.py       which node to ask first, and when to ask a second one
 histogram.py     latencies in a fixed number of buckets
-legacy/          the frozen sentences on which older releases rely
+storedevents.py  reads the events that are stored as sentences alone
 limits.py        values and new members that clients and nodes refuse in the same words
 names.py         what a node or cluster may be called
 redis/           the table of Redis commands, and how hashes, lists and sets are packed

@@ -111,7 +111,7 @@ def test_a_result_names_a_release_only_if_it_was_measured_on_its_code(checkout, 
 
 def test_the_digest_of_the_last_release_is_that_of_its_commit(tmp_path):
     """`make release` may have run before the last fix of that release."""
-    if builds.released(tmp_path, builds.LAST_RELEASE) is None:
+    if builds.released(tmp_path) is None:
         pytest.skip("needs the history of the repository")
     assert results.releases(ROOT)[builds.LAST_RELEASE] == results.code_digest(tmp_path)
 

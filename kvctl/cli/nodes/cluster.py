@@ -393,7 +393,7 @@ def budget(
 
     share = None if percent == DEFAULT else percentage(percent, "kvctl cluster budget -h")
     result = order_limit(ctl, BUDGET, SetBudget, share, field="percent", outside=True)
-    _raise(result.problem("the change", "kvctl status; a budget needs version 0.4.0 on the node"))
+    _raise(result.problem("the change", "kvctl status"))
 
 
 @command(app, Changes())

@@ -31,9 +31,9 @@ from kvctl.operate.modes import check_modes
 from kvctl.target import Target
 from kvnode.config import DIFFERENCES_TOLD
 from kvnode.protocol import requests as m
-from kvnode.protocol.legacy.events import upgraded
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.ring import Ring
+from kvnode.protocol.storedevents import upgraded
 from kvnode.protocol.types import NodeId
 
 if TYPE_CHECKING:

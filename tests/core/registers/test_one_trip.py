@@ -144,7 +144,7 @@ def has_a_version(hand):
 
 
 TWO_TRIPS = {
-    "protocol 3": lambda hand: setattr(hand.local, "protocol", 3),
+    "no short paths": lambda hand: setattr(hand.local, "short_paths", False),
     "lost votes": lambda hand: hand.local.standing.voteless.update(range(16)),
     "damage": lambda hand: hand.store.damaged_registers.add(b"a"),
     "a base that is not durable": lambda hand: hand.hear(N3, accept()),

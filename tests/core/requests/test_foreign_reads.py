@@ -4,12 +4,10 @@ import pytest
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.admission.stopping import Stopping
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.state.intake import Delivery
 from kvnode.core.state.registerlog import RegisterLog
 from kvnode.core.values.consensus import Register, encode_register
-from kvnode.protocol import causes
 from kvnode.protocol import messages as m
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import EVENTUAL, QUORUM, STRONG, Ballot, Intent
@@ -25,9 +23,9 @@ MODES = pytest.mark.parametrize("mode", [EVENTUAL, QUORUM, STRONG])
 class Five:
     """Five nodes whose keys have themselves as values. Clients ask n1."""
 
-    def __init__(self, mode=STRONG, **options):
+    def __init__(self, mode=STRONG):
         self.mode = mode
-        self.nodes = {each.id: newest(ring=RING, me=each.id, **options) for each in RING.members}
+        self.nodes = {each.id: newest(ring=RING, me=each.id) for each in RING.members}
         self.n1 = self.nodes[N1]
         for key in KEYS:
             self.store(key, self.owners(key), value=key)
@@ -157,35 +155,6 @@ def test_the_get_of_a_value_that_does_not_fit_is_forwarded(order):
     assert (values(got.record), hops) == ([value], 6)
 
 
-def as_from_older_member(five, **fields):
-    """The question for the record of a get, which lets the owner take that get over under the id 77."""
-    question = one(five.first, five.get(five.key), m.ReadBatch)
-    request = replace(get(five.key, mode=five.mode), timeout_ms=2_000, **fields)
-    return replace(question, fetch=replace(question.fetch, gets=[request], rids=[77], keys=[]))
-
-
-@pytest.mark.parametrize("size", [10, 200_000])
-def test_an_owner_takes_over_an_older_members_get_only_if_it_cannot_give_the_record(size):
-    five, value = Five(EVENTUAL), b"x" * size
-    five.store(five.key, five.owners(five.key), value=value)
-    question = as_from_older_member(five, r=1)
-    answer, *replies = to(N1, five.nodes[five.first].say(N1, question))
-    if size == 10:
-        assert (values(*answer.fetched.records), replies) == ([value], [])
-    else:
-        assert answer.differing == [0]
-        assert [(got.rid, values(got.record)) for got in replies] == [(77, [value])]
-
-
-def test_a_stopping_owner_takes_no_get_over():
-    five = Five()
-    five.store(five.key, five.owners(five.key), value=b"x" * 200_000)
-    owner = five.nodes[five.first]
-    owner.node.admission.stopping = Stopping(owner.local, b"port")
-    _, refusal = to(N1, owner.hear(N1, as_from_older_member(five)))
-    assert refusal.cause == causes.STOPPING
-
-
 def test_room_for_records_is_reserved_and_is_small_without_memory():
     five = Five()
     memory, keys = five.n1.local.memory, [five.key] * 50
@@ -201,14 +170,6 @@ def test_an_answer_without_the_records_counts_for_nothing():
     five.trip(sent, [five.first])
     empty = m.ReadBatchAnswer(one(five.first, sent, m.ReadBatch).rid, [])
     assert [type(message) for _, message in five.n1.hear(five.first, empty)] == [m.Get]
-
-
-def test_beside_older_members_a_foreign_get_is_forwarded():
-    five = Five(protocol=6)
-    sent = five.get(five.key)
-    assert [type(message) for _, message in sent] == [m.Get]
-    (got,), hops = five.finish(sent)
-    assert (values(got.record), hops) == ([five.key], 4)
 
 
 def test_a_first_list_of_several_keys_is_read_twice():

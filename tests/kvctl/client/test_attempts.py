@@ -106,7 +106,7 @@ class Play:
         elif what == "welcome":
             for address, hello in [each for each in self.open if type(each[1]) is Hello]:
                 self.open.remove((address, hello))
-                self.session.receive(address, [replace(welcome(rid=hello.rid), hedges=True)])
+                self.session.receive(address, [welcome(rid=hello.rid)])
             self.session.tick(self.session.now + 0.011)
         else:
             self.answer(what, *self.open.pop(which))

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from kvctl.client.errors import Conflict, Unavailable
 from kvnode import config
-from kvnode.protocol.messages import Condition, Error, Failed, Got, Hello, Written
+from kvnode.protocol.messages import Condition, Error, Failed, Got, Hello, Put, Written
 from kvnode.protocol.requests import can_be_fenced
 from kvnode.protocol.types import EVENTUAL, STRONG
 from tests.harness.kvctl.sessions import RING, get, owners, put, sent, session, start, welcome
@@ -21,7 +21,7 @@ def s():
     for member in RING.members:
         made.ask_time(member.address)
         (hello,) = made.take()[member.address]
-        made.receive(member.address, [replace(welcome(rid=hello.rid), hedges=True)])
+        made.receive(member.address, [welcome(rid=hello.rid)])
     return made
 
 
@@ -56,14 +56,6 @@ def test_a_first_attempt_is_late_before_its_hedge_leaves(s):
     _, first, second = hedged(s, put(s))
     assert 0 < first.hedge_at < welcome().wall_ms + (s.now - began) * 1000
     assert (second.author, second.number, second.retry) == (first.author, first.number, True)
-
-
-def test_an_older_node_gets_no_put_that_may_be_hedged():
-    s = session()
-    start(s, put(s))
-    assert sent(s)[1].hedge_at == 0
-    hedge(s)
-    assert not s.take()
 
 
 def test_an_overtaken_node_is_asked_last_until_it_has_answered_and_time_has_passed(s):
@@ -140,18 +132,14 @@ def test_a_write_that_follows_its_read_at_once_is_not_probed(s, idle_s, probed):
     assert isinstance(request, Hello) == probed
 
 
-@pytest.mark.parametrize("hedges", [False, True])
-def test_a_conditional_put_is_hedged_only_where_the_second_node_has_agreed(s, hedges):
+def test_the_hedge_of_a_conditional_put_does_not_wait_for_a_lost_node(s):
     s.lost(SECOND)
     s.time += 2
     start(s, lock(s))
     s.take()
     hedge(s)
-    (hello,) = s.take()[SECOND]
-    s.receive(SECOND, [replace(welcome(rid=hello.rid), hedges=hedges)])
-    s.tick(s.now + 0.02)
-    s.hedge()
-    assert (SECOND in s.take()) == hedges
+    asked = {address: type(messages[-1]) for address, messages in s.take().items()}
+    assert asked == {SECOND: Hello, THIRD: Put}
 
 
 def test_a_refused_hedge_goes_on_to_the_third_owner(s):
@@ -206,7 +194,7 @@ def beside_a_paused_owner(s, request, rng):
         for due in [each for each in replies if each[0] <= s.now]:
             replies.remove(due)
             _, address, message = due
-            greeting = [replace(welcome(rid=message.rid), hedges=True)]
+            greeting = [welcome(rid=message.rid)]
             s.receive(address, greeting if isinstance(message, Hello) else fenced_conflict(message))
         s.hedge()
     return call.outcome

@@ -3,11 +3,7 @@
 from contextlib import nullcontext
 from types import SimpleNamespace
 
-import pytest
-
-from kvctl.backup.mergetable import TableMerge
 from kvctl.cli.nodes.up import tell_preset
-from kvctl.client.errors import Refused
 from kvctl.operate.caches import is_cache
 from kvnode.protocol.annotations import Annotation
 from kvnode.protocol.caches import budget_name
@@ -26,11 +22,6 @@ def split_client(**beyond):
 def test_a_cache_that_only_the_other_side_knows_is_a_cache():
     assert is_cache(split_client(annotations=(Annotation(1, budget_name(5), 1_000_000),)))
     assert not is_cache(split_client(annotations=()))
-
-
-def test_an_old_member_on_the_other_side_prevents_the_restore_of_a_table():
-    with pytest.raises(Refused, match="on every member"):
-        TableMerge(split_client(annotations=None), None, "orders", b"id")
 
 
 def test_a_preset_that_is_overridden_on_the_other_side_is_reported():

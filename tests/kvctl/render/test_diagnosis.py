@@ -15,7 +15,6 @@ from kvctl.render.cluster import check_view
 from kvctl.render.diagnosis import diagnosis_view
 from kvnode.protocol.activity import ClientLabel
 from kvnode.protocol.events import FAULT_EXPIRED, FAULT_STARTED
-from kvnode.protocol.legacy.events import upgraded
 from kvnode.protocol.measurements import (
     KILLED,
     ClientFigures,
@@ -27,6 +26,7 @@ from kvnode.protocol.measurements import (
     Timing,
 )
 from kvnode.protocol.requests import Event
+from kvnode.protocol.storedevents import upgraded
 from tests.harness.source import ROOT
 
 NODES = "n1", "n2", "n3"
@@ -458,14 +458,6 @@ def test_a_busy_client_can_leak_too():
 
     measured = history(range(600), connections=int, requests=5_000, clients=clients)
     assert named(notes(measured)) == [("connection leak", "cron")]
-
-
-def test_nodes_that_measure_no_work_have_their_expensive_clients_named_by_time():
-    web = replace(WEB, work_ms=0)
-    scripts = ClientFigures(CRON, {"eval": 4}, took_ms=1_900)
-    for cron in (scripts, replace(scripts, rows=100_000)):
-        assert named(notes(history(clients=(web, cron)))) == [("expensive client", "cron")]
-    assert named(notes(history(clients=(web, scripts), **SLOW_DISK))) == [("slow disk", "n3")]
 
 
 @pytest.mark.parametrize(

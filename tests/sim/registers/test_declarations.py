@@ -49,9 +49,8 @@ def assert_serves_the_cache(world, name):
     assert ask(world, "n1", "MGET order k") == [b"1", None]
 
 
-@pytest.mark.parametrize("protocol", [5, 6])
 @pytest.mark.parametrize("disk", ["kept", "new", "restored"])
-def test_a_flush_in_the_first_turn_leaves_database_0_alone(world, disk, protocol):
+def test_a_flush_in_the_first_turn_leaves_database_0_alone(world, disk):
     copy = world.backup("n3")
     world.crash("n3")
     if disk == "restored":
@@ -64,8 +63,6 @@ def test_a_flush_in_the_first_turn_leaves_database_0_alone(world, disk, protocol
         world.wipe("n3")
     declare(world, "n1", "n2")
     world.restart("n3")
-    for name in world.names:
-        world.node(name).local.protocol = protocol
     memcached(world, "n3", SET + b"flush_all\r\n")
     assert_serves_the_cache(world, "n3")
 

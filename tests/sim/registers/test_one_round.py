@@ -9,7 +9,7 @@ from kvctl.backup.entries import EntryMerger
 from kvnode.core.values.consensus import ACCEPTED, LOCKED, unpack_ballot
 from kvnode.protocol import causes
 from kvnode.protocol import messages as m
-from kvnode.protocol.backup.snapshots import OpenSnapshot, ReadSnapshot, ReleaseSnapshot
+from kvnode.protocol.backup.snapshots import OpenSnapshot
 from kvnode.protocol.transactions import ENDINGS, HOLD
 from kvnode.protocol.types import STRONG, Ballot, Intent
 from tests.harness.cases import later
@@ -200,21 +200,10 @@ def test_a_refilled_disk_has_the_witnesses_of_its_sources_and_no_more(
     assert story.backed_up("n1", "n3") == story.backed_up("n1", "n2") == [witnesses] * 2
 
 
-def test_an_older_kvctl_gets_a_snapshot_without_staged_intents_or_none(story):
-    world = story.world
+def test_a_kvctl_that_cannot_decide_staged_intents_gets_no_snapshot(story):
     story.commit_without_release()
-    world.ask("n1", OpenSnapshot(1, 7, 250))
-    assert isinstance(world.ask("n1", ReleaseSnapshot(2, 7)), m.Failed)
-    world.ask("n2", OpenSnapshot(3, 7, 250))
-    assert causes.SNAPSHOT_HAS_TRANSACTION.appears_in(world.ask("n2", ReadSnapshot(4, 7, b"")))
-
-    before = story.counted("in_one_round")
-    assert ask(world, "n1", *BOTH) == [3, 3]
-    assert story.counted("in_one_round") == before
-    world.run(250)
-    for name in world.names:
-        world.ask(name, OpenSnapshot(5, 8, 250))
-        assert b"a" in world.ask(name, ReadSnapshot(6, 8, b"")).registers
+    request = OpenSnapshot(1, 7, 250, knows_pages=True, knows_groups=True)
+    assert story.world.ask("n2", request).cause == causes.CLIENT_TOO_OLD
 
 
 def test_a_node_sends_a_hash_tag_of_others_to_an_owner_and_takes_it_back():

@@ -9,7 +9,6 @@ from kvctl.scenarios.simulating import Wanted, run
 from kvnode import config
 from kvnode.core.values.consensus import LOCKED
 from kvnode.protocol import messages as m
-from kvnode.protocol.backup.snapshots import OpenSnapshot
 from tests.harness.cases import later
 from tests.harness.sim.doors import Client, ask, started
 from tests.harness.sim.holding import HeldMessages
@@ -255,12 +254,6 @@ def test_values_beyond_the_room_are_not_sent_with_a_promise(story):
     replies = ask(story.world, VIA, "MULTI", f"INCR {story.a}", f"STRLEN {story.c}", "EXEC")
 
     assert replies == [2, 5_000] and refusals and story.counted("by_record") == 1
-
-
-def test_a_backup_of_an_older_kvctl_suspends_it(story):
-    story.world.ask(VIA, OpenSnapshot(1, 7, 250))
-    assert ask(story.world, VIA, *story.both) == [2, 2]
-    assert story.counted("by_record") == 1
 
 
 @pytest.mark.parametrize("seed", [3, 10, *later(*range(11, 31))])

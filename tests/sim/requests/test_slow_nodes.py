@@ -95,18 +95,14 @@ def test_a_node_that_is_no_owner_leaves_a_locked_key_to_an_owner():
     assert world.now_ms - began < config.INTENT_WAIT_MS * 0.8
 
 
-@pytest.mark.parametrize(("protocol", "way"), [(5, "forwarded"), (6, "commands_queued")])
-def test_a_counter_that_all_nodes_write_is_left_to_its_owners(protocol, way):
-    """Or to the leader of its transactions, once all members keep receipts."""
+def test_a_counter_that_all_nodes_write_is_left_to_the_leader_of_its_transactions():
     world = started(nodes=7)
-    for node in world.nodes.values():
-        node.local.protocol = protocol
     clients, replies = [Client(world, node) for node in world.names], []
     for _ in range(30):
         replies.extend(client.send("INCR k") for client in clients)
         world.run_until(lambda: all(replies))
     assert sorted(reply for (reply,) in replies) == list(range(1, 211))
-    assert world.node(world.stranger("k")).local.counters[way] > 10
+    assert world.node(world.stranger("k")).local.counters["commands_queued"] > 10
 
 
 @pytest.mark.parametrize(("command", "waits"), [("SCAN 0", False), ("FLUSHALL", True)])
