@@ -9,6 +9,7 @@ doors.py       sockets for clients of Redis, memcached and DynamoDB; `fronts/por
 closing.py     how such a connection ends without losing replies
 descriptors.py the open files that clients leave to everything else. `gate.py` holds the native port to that
 security.py    the keys of a node that has some: its files, their reload, who is let in
+peerkeys.py    which peers of such a node may get data
 store.py       what a storage engine promises
 engines.py     the engines by name: `sqlite/`, `rocks/`, and `memory.py` for tests and caches
 disk/          the data directory, commit log and memtable of both engines on disk
