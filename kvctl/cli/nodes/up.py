@@ -24,6 +24,7 @@ from kvctl.client import endpoints
 from kvctl.client.errors import KvError, LaunchFailed, Refused
 from kvctl.credentials import ADMIN_IDENTITY
 from kvctl.effects import Changes, Destroys
+from kvctl.local.spec import NODES_MAX
 from kvctl.output import suggest
 from kvnode.config import PAIR_BYTES_CEILING, PRESETS, Settings
 
@@ -56,7 +57,9 @@ def up(
     ctl: Ctl,
     nodes: Annotated[
         int | None,
-        typer.Option(metavar="K", min=1, max=99, help=f"Number of nodes (default: {NODES})."),
+        typer.Option(
+            metavar="K", min=1, max=NODES_MAX, help=f"Number of nodes (default: {NODES})."
+        ),
     ] = None,
     name: Name = "local",
     n: Annotated[
@@ -240,7 +243,8 @@ def up(
     running = cluster.running()
     if running:
         ctl.note(f"cluster {name} runs already")
-        cluster.save()
+        with cluster.changing():
+            cluster.save()
     else:
         cluster.spec = with_usual_dynamodb(ctl, cluster.spec)
         cluster.start_all(wait=wait)
