@@ -7,7 +7,7 @@ error shows the last lines of its log. Never: signals a process other than the r
         cluster.json     what to start: names, addresses, n, q, engine, durability
         faults.json      process faults, and the timers that end them
         keys/            with `--secure`: see `keydir.py`
-        lock             held while anything here is changed
+        lock             held while anything here is read in order to change it
         n1/data/  n1/log  n1/stderr  n1/pid.json
 """
 
@@ -42,6 +42,7 @@ from kvctl.local.spec import door_address as door_address
 from kvctl.output import suggest
 from kvnode.config.tomlfile import TomlError, read_toml
 from kvnode.protocol import causes, events
+from kvnode.protocol.founders import LOCAL_NODE_VARIABLE
 
 if TYPE_CHECKING:
     from kvctl.client.blocking import Client
@@ -181,13 +182,14 @@ class Cluster:
 
     @contextmanager
     def changing(self) -> Iterator[FaultLog]:
-        """Hold the lock of the cluster.
+        """Hold the lock of the cluster, and read `spec` again, which another process may have changed.
 
         Changed faults are written at the end, even after an error.
         """
         self.path.mkdir(parents=True, exist_ok=True)
         with (self.path / "lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
+            self.spec = self.reloaded().spec
             log = self.faults()
             try:
                 yield log
@@ -196,7 +198,7 @@ class Cluster:
                     write_whole(self.path / "faults.json", log)
 
     def save(self) -> None:
-        """Write cluster.json. This cluster counts as the last one brought up from now on."""
+        """Write cluster.json, within `changing()`. This cluster then counts as the last one brought up."""
         self.path.mkdir(parents=True, exist_ok=True)
         write_whole(self.path / "cluster.json", self.spec)
 
@@ -219,7 +221,7 @@ class Cluster:
             "--durability": spec.durability,
             "--log-file": str(directory / "log"),
         }
-        if node.joined:
+        if node.joined or self._has_grown_from(name):
             flags["--join"] = ",".join(other.address for other in spec.nodes if other.name != name)
         else:
             flags["--bootstrap"] = spec.bootstrap
@@ -252,11 +254,24 @@ class Cluster:
         if self._allows_unenforced_settings():
             settings[UNENFORCED_VARIABLE] = True
         variables = {name: str(value) for name, value in settings.items() if value is not None}
+        variables[LOCAL_NODE_VARIABLE] = "1"
         if self._isolated:
             variables = {name: "" for name in os.environ if name.startswith("KVNODE_")} | variables
         process = processes.spawn(command, directory, directory / "stderr", variables)
         write_whole(directory / "pid.json", process)
         return process
+
+    def _has_grown_from(self, name: str) -> bool:
+        """Whether this node founded the cluster alone, and another one has the ring, in its process
+        or on its disk. With `--bootstrap` and an empty disk, it would then found a second cluster.
+        """
+        if "," in self.spec.bootstrap:
+            return False
+        others = [node.name for node in self.spec.nodes if node.name != name]
+        return any(
+            self.process(other) or (self.directory(other) / "data" / "log.db").exists()
+            for other in others
+        )
 
     def _allows_unenforced_settings(self) -> bool:
         """Whether to turn on `allow_unenforced_settings`, so that tests can replay the table
@@ -353,8 +368,12 @@ class Cluster:
         """
         founded = (self.path / "cluster.json").exists()
         check_ports(self.spec.listens(*self.spec.nodes), founded=founded)
+        chosen = self.spec
         try:
             with self.changing() as log:
+                self.spec = msgspec.structs.replace(
+                    chosen, nodes=self.spec.nodes, founding=self.spec.founding
+                )
                 log.faults = []
                 for node in self.spec.nodes:
                     self.remember_end(log, node.name)
@@ -427,7 +446,7 @@ class Cluster:
             return set(client.admin.ring().former)
 
     def forget(self, name: str) -> None:
-        """Do not start this node any more: it has left the cluster and ended. Its data stays."""
+        """Do not start this node any more: it has ended, and is no member. Its data stays."""
         assert self.process(name) is None
         with self.changing():
             nodes = [node for node in self.spec.nodes if node.name != name]

@@ -39,5 +39,6 @@ queues.py        the traffic and backlog of lists and streams
 measurements.py  the samples and starts of a node's history
 history.py       the messages that fetch a history, and the probes that time links
 checks.py        the decisions that `kvctl check` and the history share
+founders.py      which members could found a second cluster, so that the first may not grow
 shares.py        how many partitions each member should own, by its weight
 """

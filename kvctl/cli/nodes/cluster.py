@@ -257,6 +257,7 @@ def commit(
 ) -> None:
     """Apply a plan. This returns when the members have agreed, and the transfers continue."""
     from kvctl.cli.nodes import printedplan
+    from kvctl.client.growth import require_no_lone_founder
     from kvctl.client.space import must_fit, require_space
     from kvctl.facts.shape import transfers
     from kvctl.render.shape import staged_text
@@ -273,6 +274,7 @@ def commit(
     told = ctl.look()
     risks = _losses(told, found)
     _warn(ctl, found.warnings)
+    require_no_lone_founder(found, told)
     if must_fit(found) and not ignore_space:  # Here, so that a dry run is refused too.
         require_space(found, told, "--ignore-space")
     if not agreed(ctl, "cluster.commit", what, risks, yes=yes, dry_run=dry_run):

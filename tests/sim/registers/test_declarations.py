@@ -127,7 +127,7 @@ def test_the_wait_for_declarations_counts_towards_the_timeout(world):
 def test_notes_do_not_displace_a_declaration(world):
     declare(world, "n1")
     notes = [Annotation(world.wall_ms + 1, f"note{n}", 1) for n in range(config.ANNOTATIONS_MAX)]
-    world.ask("n1", Annotate(world.clients.next_number(), tuple(notes)))
+    world.node("n1").node.shaping.annotations.merge(tuple(notes))
     assert world.node("n1").local.caches.budgets == {15: 10**7}
 
 

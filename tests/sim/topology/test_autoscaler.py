@@ -7,13 +7,12 @@ from random import Random
 import pytest
 
 from kvctl.client.errors import KvError
-from kvctl.facts.annotations import maintenance_name
 from kvctl.facts.rules import findings
 from kvctl.operate import scaler as scaling
 from kvctl.operate.annotations import annotate
 from kvnode import config
 from kvnode.protocol import messages as m
-from kvnode.protocol.annotations import accepted_copies_name
+from kvnode.protocol.annotations import accepted_copies_name, maintenance_name
 from kvnode.protocol.events import NODE_REMOVED
 from tests.harness.events import says
 from tests.harness.sim.reshaping import (
