@@ -16,6 +16,7 @@ said on stderr, with the key.
     backupcreate.py  the work of create, also with --every; `backupmerge.py` that of restore --merge
     progressbar.py   their progress bar
     transfer.py      export and import
+    exporting.py     the export of keys to a file or to stdout
     redismove.py     both with the URL of a Redis; `figures.py` prints the summary
     rdbimport.py     the import of an RDB file; `migrating.py` has what it shares with that of a URL
     moveflags.py     the flags that only those two take

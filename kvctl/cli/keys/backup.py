@@ -21,6 +21,7 @@ from kvctl.cli.keys.progressbar import progress_bar
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import Usage, byte_rate, moment_ms, seconds, some_seconds
+from kvctl.client.errors import Invalid
 from kvctl.effects import Destroys, Parameters, Reads
 from kvctl.output import Json, Object, Table, View, show, suggest, tally, utc
 
@@ -52,6 +53,9 @@ AllowIncomplete = Annotated[
         "--allow-incomplete",
         help="If keys are lost or have no quorum, save what is left and mark it as incomplete.",
     ),
+]
+AcceptIncomplete = Annotated[
+    bool, typer.Option("--allow-incomplete", help="Accept a backup that is marked as incomplete.")
 ]
 At = Annotated[
     str | None,
@@ -100,7 +104,7 @@ def create(
     """Write a consistent snapshot of all data to a file, without downtime.
 
     Exits with 6 and writes no file if some keys have no quorum. With --since, exits with 8 if the
-    changes since that backup cannot be determined.
+    changes since that backup cannot be determined, and with 9 if its chain is damaged.
     """
     from kvctl.backup.chain import dependents, open_chain
     from kvctl.backup.create import HiddenDamage
@@ -132,6 +136,8 @@ def create(
     with ExitStack() as stack:
         chain = None if since is None else stack.enter_context(open_chain(since))
         earlier = earlier_of(chain, target) if chain else None
+        if chain:
+            _check_base(chain)
         if not agreed(ctl, "backup.create", what, risks, yes=yes, dry_run=dry_run):
             return
         options = backup_options(ctl, client, bytes_per_s, allow_incomplete=allow_incomplete)
@@ -149,6 +155,18 @@ def create(
     brief = f"ok  {tally(manifest.counts.keys, 'key')} backed up to {show(path)}"
     brief += f", with the changes since {show(since)}: keep both" if since else ""
     ctl.show(backup_view("backup.create", path, manifest, brief, took_ms=_since(started)))
+
+
+def _check_base(chain: BackupChain) -> None:
+    """Raise `Invalid` if a backup that follows this chain could not be restored."""
+    try:
+        with progress_bar("verifying", sum(f.manifest.counts.keys for f in chain.files)) as advance:
+            for file in chain.files:
+                for block in file.blocks():
+                    advance(len(block))
+    except Invalid as error:
+        text = f"no backup was taken: {error.message}"
+        raise Invalid(text, "take a full backup, without --since") from None
 
 
 def _create_regularly(
@@ -183,12 +201,23 @@ def _warn_if_incomplete(ctl: Ctl, manifest: Manifest) -> None:
         ctl.note(f"the backup is incomplete: {show(manifest.source.incomplete)}")
 
 
+def _require_complete(ctl: Ctl, manifest: Manifest, *, allow_incomplete: bool) -> None:
+    if manifest.source.incomplete and not allow_incomplete:
+        raise Invalid(
+            f"the backup is incomplete: {show(manifest.source.incomplete)}",
+            "use another backup, or accept this one with --allow-incomplete",
+        )
+    _warn_if_incomplete(ctl, manifest)
+
+
 @command(app, Reads(host=True))
-def verify(ctl: Ctl, path: BackupPath, at: At = None) -> None:
+def verify(
+    ctl: Ctl, path: BackupPath, at: At = None, allow_incomplete: AcceptIncomplete = False
+) -> None:
     """Verify a backup and the earlier backups that it depends on.
 
     This needs no cluster. Exits with 9 if a file is missing, truncated, corrupt, in a newer format,
-    or not a backup.
+    marked as incomplete, or not a backup.
     """
     from kvctl.backup.chain import open_chain
 
@@ -196,7 +225,7 @@ def verify(ctl: Ctl, path: BackupPath, at: At = None) -> None:
     with open_chain(path) as chain:
         _check(chain)
     manifest = chain.manifest
-    _warn_if_incomplete(ctl, manifest)
+    _require_complete(ctl, manifest, allow_incomplete=allow_incomplete)
     state = "undamaged, but incomplete" if manifest.source.incomplete else "whole"
     brief = f"ok  {show(path)} is {state}: {_contents(manifest)}"
     brief += f", in a chain of {len(chain.files)} files" if manifest.base else ""
@@ -237,6 +266,7 @@ def restore(
     overwrite: Annotated[
         bool, typer.Option("--overwrite", help="Let a merge replace keys that exist.")
     ] = False,
+    allow_incomplete: AcceptIncomplete = False,
 ) -> None:
     """Restore a backup into an empty cluster, or merge it into a running one.
 
@@ -248,6 +278,7 @@ def restore(
     databases or that of --db. Run the same command again to resume either kind.
     """
     from kvctl.backup.chain import open_chain
+    from kvctl.backup.file import open_backup
     from kvctl.cli.keys.backupmerge import MergeCommand, MergeOptions
 
     if not merge and (overwrite or prefix is not None or table is not None):
@@ -258,6 +289,8 @@ def restore(
         raise Usage("--table cannot be used with --db, --prefix or --overwrite")
     newest_of = Path(path) if at is None and os.path.isdir(path) else None
     path = _chosen_file(ctl, path, at)
+    with open_backup(path) as last:
+        _require_complete(ctl, last.manifest, allow_incomplete=allow_incomplete)
     if not merge:
         if ctl.shared.db is not None:
             ctl.note("--db is ignored without --merge: all databases are restored")
@@ -273,7 +306,6 @@ def restore(
         dry_run=dry_run,
     )
     with open_chain(path) as chain:
-        _warn_if_incomplete(ctl, chain.last.manifest)
         MergeCommand(ctl, chain, options).run(yes=yes)
 
 
@@ -290,7 +322,6 @@ def _restore_all(
     bytes_per_s, started = byte_rate(rate), time.monotonic()
     with open_chain(path) as chain:
         manifest, members = chain.manifest, LiveMembers(ctl.client())
-        _warn_if_incomplete(ctl, manifest)
         if newest_of:
             check_empty_choice(newest_of, manifest, ctl.note)
         plan = restoring.plan_restore(members, manifest, dry_run=dry_run, warn=ctl.note)
@@ -306,7 +337,8 @@ def _restore_all(
                 with progress_bar("restoring", manifest.counts.keys) as advance:
                     expired = restoring.restore(members, plan, chain.blocks(), bytes_per_s, advance)
             except KeyboardInterrupt:
-                again = suggest("kvctl backup restore {}", path)
+                accept = " --allow-incomplete" if manifest.source.incomplete else ""
+                again = suggest("kvctl backup restore {}" + accept, path)
                 ctl.note(f"stopped: the cluster refuses clients until {again} has finished")
                 raise
     keys = manifest.counts.keys - expired
