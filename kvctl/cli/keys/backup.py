@@ -22,7 +22,7 @@ from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import Usage, byte_rate, moment_ms, seconds, some_seconds
 from kvctl.client.errors import Invalid
-from kvctl.effects import Destroys, Parameters, Reads
+from kvctl.effects import Db, Destroys, Parameters, Reads
 from kvctl.output import Json, Object, Table, View, show, suggest, tally, utc
 
 if TYPE_CHECKING:
@@ -112,8 +112,6 @@ def create(
     from kvctl.backup.take import take_backup
     from kvctl.cli.keys.backupcreate import backup_options, earlier_of
 
-    if ctl.shared.db is not None:
-        ctl.note("--db is ignored: a backup contains all databases")
     if every is not None:
         if since is not None or allow_incomplete:
             raise Usage("--every cannot be used with --since or --allow-incomplete")
@@ -236,12 +234,24 @@ def verify(
     )
 
 
+def _db_of_restore(given: Parameters) -> Db:
+    return Db.OBEYED if given["merge"] and given["table"] is None else Db.REFUSED
+
+
 def _restore_question(given: Parameters) -> str:
     what = "Merge" if given["merge"] else "Restore ALL DATABASES of"
     return f"{what} the backup {show(given['path'])} into this cluster."
 
 
-@command(app, Destroys(question=_restore_question, host=True))
+@command(
+    app,
+    Destroys(
+        question=_restore_question,
+        host=True,
+        db=_db_of_restore,
+        instead_of_db="--merge without --table restores the keys of one database",
+    ),
+)
 def restore(
     ctl: Ctl,
     path: BackupPath,
@@ -285,15 +295,13 @@ def restore(
         raise Usage("--prefix, --table and --overwrite need --merge")
     if table is None and new_name is not None:
         raise Usage("--as needs --table")
-    if table is not None and (overwrite or prefix is not None or ctl.shared.db):
-        raise Usage("--table cannot be used with --db, --prefix or --overwrite")
+    if table is not None and (overwrite or prefix is not None):
+        raise Usage("--table cannot be used with --prefix or --overwrite")
     newest_of = Path(path) if at is None and os.path.isdir(path) else None
     path = _chosen_file(ctl, path, at)
     with open_backup(path) as last:
         _require_complete(ctl, last.manifest, allow_incomplete=allow_incomplete)
     if not merge:
-        if ctl.shared.db is not None:
-            ctl.note("--db is ignored without --merge: all databases are restored")
         _restore_all(ctl, path, rate, newest_of, yes=yes, dry_run=dry_run)
         return
     options = MergeOptions(

@@ -20,7 +20,7 @@ from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.cli.line.words import Usage, key_mode, seconds
 from kvctl.client.blocking import Client, next_changes, scan_keys
 from kvctl.client.errors import Indeterminate, NoEndpoint, Overloaded, Unavailable
-from kvctl.effects import Reads
+from kvctl.effects import Db, Reads
 from kvctl.output import suggest
 
 if TYPE_CHECKING:
@@ -34,8 +34,8 @@ PASSING = (Indeterminate, NoEndpoint, Overloaded, Unavailable)
 
 def register(app: typer.Typer) -> None:
     """Add these commands."""
-    command(app, Reads())(scan)
-    command(app, Reads(terminal=lambda given: given["for_"] is None))(watch)
+    command(app, Reads(db=Db.OBEYED))(scan)
+    command(app, Reads(terminal=lambda given: given["for_"] is None, db=Db.OBEYED))(watch)
 
 
 def scan(

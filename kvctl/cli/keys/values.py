@@ -45,7 +45,7 @@ from kvctl.cli.line.words import Usage, count, key_mode, some_seconds
 from kvctl.client.blocking import fetch_in_detail, get_many_in_detail, scan_keys
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item, NotFound
-from kvctl.effects import Changes, Destroys, Parameters, Reads
+from kvctl.effects import Changes, Db, Destroys, Parameters, Reads
 from kvnode.config import PAIR_BYTES_CEILING
 from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.requests import NO_VALUES
@@ -61,15 +61,15 @@ VALUE_BYTES_READ = 64 * 1024 * 1024
 
 def register(app: typer.Typer) -> None:
     """Add these commands."""
-    command(app, Reads())(get)
-    command(app, Changes(host=lambda given: given["file"] is not None))(put)
+    command(app, Reads(db=Db.OBEYED))(get)
+    command(app, Changes(host=lambda given: given["file"] is not None, db=Db.OBEYED))(put)
     effect = Destroys(
-        question=delete_question, loses_data=lambda given: given["prefix"] is not None
+        question=delete_question, loses_data=lambda given: given["prefix"] is not None, db=Db.OBEYED
     )
     command(app, effect)(delete)
-    command(app, Reads())(exists)
-    command(app, Changes())(cp)
-    command(app, Reads())(explain)
+    command(app, Reads(db=Db.OBEYED))(exists)
+    command(app, Changes(db=Db.OBEYED))(cp)
+    command(app, Reads(db=Db.OBEYED))(explain)
 
 
 def get(
@@ -224,7 +224,10 @@ def delete(
             raise Usage("--context, --if-match, --via and --explain need a single key")
         if prefix is not None:
             if mode is not None:
-                ctl.note("--mode is ignored with --prefix: keys of every mode are deleted")
+                raise Usage(
+                    "--mode cannot limit --prefix, which deletes the keys of every mode",
+                    "leave --mode out",
+                )
             return delete_prefix(ctl, prefix, w, as_, yes=yes, dry_run=dry_run)
         refuse_nodes(keys or (), yes=yes)
         return delete_all(ctl, [key_bytes(key) for key in keys or ()], w, mode, as_, blind=True)

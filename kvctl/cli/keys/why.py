@@ -13,7 +13,7 @@ import typer
 from kvctl.cli.keys.options import InTable, KeyArg, SortKey
 from kvctl.cli.keys.tables import copies_of_item
 from kvctl.cli.line.command import Ctl, command, key_bytes
-from kvctl.effects import Reads
+from kvctl.effects import Db, Reads
 
 if TYPE_CHECKING:
     from kvnode.protocol.requests import Explained
@@ -23,7 +23,7 @@ WIDTH_MAX = 100
 
 def register(app: typer.Typer) -> None:
     """Add this command."""
-    command(app, Reads())(why)
+    command(app, Reads(db=Db.OBEYED))(why)
 
 
 def why(ctl: Ctl, key: KeyArg, sort_key: SortKey = None, table: InTable = None) -> None:

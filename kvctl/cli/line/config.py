@@ -18,7 +18,7 @@ from kvctl.cli.line.words import Usage, form, seconds
 from kvctl.client import endpoints
 from kvctl.client.errors import KvError, NoSuchObject
 from kvctl.credentials import key_source, load_key
-from kvctl.effects import Changes, Reads
+from kvctl.effects import Changes, Db, Reads
 from kvctl.output import suggest
 from kvnode.protocol.names import name_problem
 
@@ -88,7 +88,7 @@ def _key_in_use(ctl: Ctl) -> Object:
     return {"name": "key", "value": value, "origin": source}
 
 
-@command(app, Changes(host=True), "set")
+@command(app, Changes(host=True, db=Db.NEEDLESS), "set")
 def set_(
     ctl: Ctl,
     name: Annotated[str, typer.Argument(metavar="|".join(settings.KEYS), show_default=False)],
@@ -125,7 +125,7 @@ def set_(
     _show_one(ctl, "config.set", where, table)
 
 
-@command(app, Changes(host=True))
+@command(app, Changes(host=True, db=Db.NEEDLESS))
 def use(
     ctl: Ctl,
     name: Annotated[str | None, typer.Argument(metavar="[NAME]", show_default=False)] = None,

@@ -15,7 +15,7 @@ import typer
 
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage, byte_count, seconds
-from kvctl.effects import Changes
+from kvctl.effects import Changes, Db
 from kvctl.output import suggest
 
 if TYPE_CHECKING:
@@ -31,7 +31,10 @@ AGAIN_S = 10.0
 def register(app: typer.Typer) -> None:
     """Add this command."""
     effect = Changes(
-        host=True, reports=True, terminal=lambda given: given["apply"] and not given["once"]
+        host=True,
+        reports=True,
+        terminal=lambda given: given["apply"] and not given["once"],
+        db=Db.NEEDLESS,
     )
     command(app, effect)(autoscale)
 

@@ -12,7 +12,7 @@ import typer
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import Usage, byte_count
-from kvctl.effects import Changes, Destroys, Reads
+from kvctl.effects import Changes, Db, Destroys, Reads
 from kvctl.output import Table, View, size
 from kvnode.config import CACHE_BUDGET_BYTES_MAX, CACHE_BUDGET_BYTES_MIN, DATABASES
 
@@ -41,7 +41,9 @@ def ls(ctl: Ctl) -> None:
 @command(
     app,
     Destroys(
-        question="Make database {0} a cache of {1}. Its keys MAY BE EVICTED.", loses_data=True
+        question="Make database {0} a cache of {1}. Its keys MAY BE EVICTED.",
+        loses_data=True,
+        db=Db.NEEDLESS,
     ),
     name="set",
 )
@@ -70,7 +72,7 @@ def set_budget(
         _show(ctl, "cache.set")
 
 
-@command(app, Changes())
+@command(app, Changes(db=Db.NEEDLESS))
 def unset(ctl: Ctl, database: Database) -> None:
     """Make a cache an ordinary database, with the keys that it has.
 

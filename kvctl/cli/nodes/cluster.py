@@ -20,7 +20,7 @@ from kvctl.cli.line.words import byte_rate, percentage
 from kvctl.cli.nodes import resize
 from kvctl.cli.nodes.limits import DEFAULT, order_limit
 from kvctl.client.errors import Conflict, Invalid, KvError
-from kvctl.effects import Changes, Destroys, Reads
+from kvctl.effects import Changes, Db, Destroys, Reads
 from kvctl.output import show, suggest
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ def register(parent: typer.Typer) -> None:
 # ---- stage ---------------------------------------------------------------------------------
 
 
-@command(app, Changes(result="the join of {0} is staged; screen 0 shows the plan"))
+@command(app, Changes(result="the join of {0} is staged; screen 0 shows the plan", db=Db.NEEDLESS))
 def join(ctl: Ctl, node: Id, dry_run: DryRun = False) -> None:
     """Stage the addition of a node. It becomes a member when the plan is committed."""
     from kvctl.facts.guards import newcomer_problem
@@ -60,6 +60,7 @@ def join(ctl: Ctl, node: Id, dry_run: DryRun = False) -> None:
         question="Stage that {0} hands its data to other nodes and leaves. Nothing moves before a "
         "commit.",
         result="the leave of {0} is staged; screen 0 shows the plan",
+        db=Db.NEEDLESS,
     ),
 )
 def leave(ctl: Ctl, node: Id, yes: Yes = False, dry_run: DryRun = False) -> None:
@@ -73,7 +74,7 @@ def leave(ctl: Ctl, node: Id, yes: Yes = False, dry_run: DryRun = False) -> None
     _stage(ctl, ChangeKind.LEAVE, node, risk=risk, yes=yes, dry_run=dry_run)
 
 
-@command(app, Changes())
+@command(app, Changes(db=Db.NEEDLESS))
 def replace(
     ctl: Ctl,
     old: Annotated[
@@ -128,7 +129,7 @@ def force_remove(ctl: Ctl, node: Id, yes: Yes = False, dry_run: DryRun = False) 
     )
 
 
-@command(app, Changes(result="the regrouping is staged; screen 0 shows the plan"))
+@command(app, Changes(result="the regrouping is staged; screen 0 shows the plan", db=Db.NEEDLESS))
 def regroup(
     ctl: Ctl,
     dry_run: DryRun = False,
@@ -188,7 +189,7 @@ def _raise(problem: KvError | None) -> None:
         raise problem
 
 
-@command(app, Changes())
+@command(app, Changes(db=Db.NEEDLESS))
 def clear(ctl: Ctl) -> None:
     """Discard all staged changes."""
     from kvctl.render.shape import staged_view
@@ -239,6 +240,7 @@ def plan(
             f"Commit the plan {given['wanted'] or 'that was printed last'}. Its replicas begin to move."
         ),
         result="the plan is committed; screen 0 shows the moves",
+        db=Db.NEEDLESS,
     ),
 )
 def commit(
@@ -325,7 +327,10 @@ def _losses(cluster: ClusterReport, found: Plan) -> list[str]:
 
 @command(
     app,
-    Destroys(question="Cancel the pending moves. Partitions that have moved stay where they are."),
+    Destroys(
+        question="Cancel the pending moves. Partitions that have moved stay where they are.",
+        db=Db.NEEDLESS,
+    ),
 )
 def cancel(ctl: Ctl) -> None:
     """Cancel the pending moves. Completed moves are not undone."""
@@ -345,7 +350,7 @@ def _decided(ctl: Ctl, schema: str, epoch: int, begun: float, **more: str | int)
     ctl.show(View(schema, data, Table(names, (row,))))
 
 
-@command(app, Changes(result="the limit for moves is {0}"))
+@command(app, Changes(result="the limit for moves is {0}", db=Db.NEEDLESS))
 def throttle(
     ctl: Ctl,
     rate: Annotated[
@@ -372,7 +377,7 @@ def throttle(
     _raise(result.problem("the throttle", "kvctl status"))
 
 
-@command(app, Changes(result="the budget for background work is {0}"))
+@command(app, Changes(result="the budget for background work is {0}", db=Db.NEEDLESS))
 def budget(
     ctl: Ctl,
     percent: Annotated[
@@ -398,7 +403,7 @@ def budget(
     _raise(result.problem("the change", "kvctl status"))
 
 
-@command(app, Changes())
+@command(app, Changes(db=Db.NEEDLESS))
 def accept_copies(
     ctl: Ctl,
     undo: Annotated[bool, typer.Option("--undo", help="Warn about missing copies again.")] = False,

@@ -16,7 +16,7 @@ from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.watching import EVERY, Every, Watch, shown
 from kvctl.cli.line.words import per_second
 from kvctl.cli.nodes.limits import DEFAULT, order_limit
-from kvctl.effects import Changes, Destroys, Reads
+from kvctl.effects import Changes, Db, Destroys, Reads
 
 if TYPE_CHECKING:
     from kvctl.client.admin.cluster import Make
@@ -40,7 +40,7 @@ def ls(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
     shown(ctl, lambda: hints_view(ctl.look()), watch, every)
 
 
-@command(app, Changes())
+@command(app, Changes(db=Db.NEEDLESS))
 def deliver(
     ctl: Ctl,
     owner: Annotated[
@@ -93,7 +93,7 @@ def drop(
     _judge(result, "the drop")
 
 
-@command(app, Changes())
+@command(app, Changes(db=Db.NEEDLESS))
 def throttle(
     ctl: Ctl,
     rate: Annotated[

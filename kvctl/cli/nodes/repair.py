@@ -21,7 +21,7 @@ from kvctl.cli.line.watching import EVERY, Every, Watch, shown
 from kvctl.cli.line.words import seconds
 from kvctl.cli.nodes.damage import scrub
 from kvctl.client.errors import Indeterminate, Invalid, KvError, Refused
-from kvctl.effects import Changes, Destroys, Reads
+from kvctl.effects import Changes, Db, Destroys, Reads
 
 if TYPE_CHECKING:
     from kvctl.facts.repair import Run
@@ -36,7 +36,7 @@ Show = Callable[["Run", "ClusterReport"], None]
 
 def register(parent: typer.Typer) -> None:
     """Add this group."""
-    command(app, Changes())(scrub)
+    command(app, Changes(db=Db.NEEDLESS))(scrub)
     parent.add_typer(app, name="repair")
 
 
@@ -48,7 +48,7 @@ def status(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
     shown(ctl, lambda: repair_view(ctl.look()), watch, every)
 
 
-@command(app, Changes())
+@command(app, Changes(db=Db.NEEDLESS))
 def run(
     ctl: Ctl,
     partition: Annotated[int | None, typer.Option(metavar="P", help="This partition only.")] = None,
@@ -152,13 +152,13 @@ def watching(watch: bool) -> Iterator[Show]:
         )
 
 
-@command(app, Changes())
+@command(app, Changes(db=Db.NEEDLESS))
 def pause(ctl: Ctl) -> None:
     """Pause background repair on all nodes."""
     _set(ctl, paused=True)
 
 
-@command(app, Changes())
+@command(app, Changes(db=Db.NEEDLESS))
 def resume(ctl: Ctl) -> None:
     """Resume background repair on all nodes."""
     _set(ctl, paused=False)

@@ -14,7 +14,7 @@ import typer
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command
 from kvctl.cli.nodes.localcluster import ClusterName, local_cluster
 from kvctl.client.errors import Refused
-from kvctl.effects import Destroys
+from kvctl.effects import Db, Destroys
 from kvctl.output import Table, View, show
 
 if TYPE_CHECKING:
@@ -34,6 +34,7 @@ def register(app: typer.Typer) -> None:
     effect = Destroys(
         question="Change the number of nodes. The cluster serves while the data moves.",
         result="the cluster has {0} members",
+        db=Db.NEEDLESS,
     )
     command(app, effect)(resize)
 

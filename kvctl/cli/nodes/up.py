@@ -23,7 +23,7 @@ from kvctl.cli.nodes.cache import cache_flag
 from kvctl.client import endpoints
 from kvctl.client.errors import KvError, LaunchFailed, Refused
 from kvctl.credentials import ADMIN_IDENTITY
-from kvctl.effects import Changes, Destroys
+from kvctl.effects import Changes, Db, Destroys
 from kvctl.local.spec import NODES_MAX
 from kvctl.output import suggest
 from kvnode.config import PAIR_BYTES_CEILING, PRESETS, Settings
@@ -44,11 +44,12 @@ Name = Annotated[str, typer.Option("--name", metavar="NAME", help="The cluster's
 
 def register(app: typer.Typer) -> None:
     """Add these commands."""
-    command(app, Changes(host=True))(up)
+    command(app, Changes(host=True, db=Db.NEEDLESS))(up)
     effect = Destroys(
         question="Stop all nodes of this cluster that `kvctl up` started.",
         host=True,
         loses_data=itemgetter("wipe"),
+        db=lambda given: Db.REFUSED if given["wipe"] else Db.NEEDLESS,
     )
     command(app, effect)(down)
 
@@ -614,9 +615,40 @@ def _warn_of_another(ctl: Ctl, cluster: Cluster) -> None:
         )
 
 
+def _default_to_stop(ctl: Ctl) -> str:
+    """The cluster `local`. Raises `Usage` if other commands would use another one."""
+    from kvctl.cli.nodes.localcluster import local_cluster
+    from kvctl.client.errors import NoEndpoint
+    from kvctl.output import suggest
+
+    try:
+        in_use = local_cluster(ctl)
+    except NoEndpoint:
+        return "local"
+    if in_use is not None and in_use.name == "local":
+        return "local"
+    hint = "kvctl down --name local"
+    if in_use is None:
+        other = f"the nodes at {','.join(ctl.target.addresses)}"
+    else:
+        other = f"the cluster {in_use.name}"
+        hint = suggest("kvctl down --name {}", in_use.name) + ", or --name local"
+    raise Usage(
+        f"without --name this stops the cluster local, but other commands use {other}", hint
+    )
+
+
 def down(
     ctl: Ctl,
-    name: Name = "local",
+    name: Annotated[
+        str | None,
+        typer.Option(
+            "--name",
+            metavar="NAME",
+            help="The local cluster.",
+            show_default="local, if other commands use that too",
+        ),
+    ] = None,
     wipe: Annotated[
         bool, typer.Option("--wipe", help="Delete its data, logs and credentials, too.")
     ] = False,
@@ -627,6 +659,7 @@ def down(
     from kvctl.local import cluster as local
     from kvctl.output import Table, View, show
 
+    name = _default_to_stop(ctl) if name is None else name
     cluster = local.load(name)
     what = f"stop {', '.join(cluster.running()) or 'nothing'}"
     risks = [f"{cluster.path} is deleted, with the data of {len(cluster.spec.nodes)} nodes"] * wipe

@@ -14,7 +14,7 @@ import typer
 from kvctl.cli.keys.options import Mode, R, W
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage, count, mode_word, seconds
-from kvctl.effects import Changes
+from kvctl.effects import Changes, Db
 from kvctl.output import suggest
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ PERCENTS = (50, 95, 99, 99.9)
 
 def register(app: typer.Typer) -> None:
     """Add the command."""
-    command(app, Changes(reports=True))(bench)
+    command(app, Changes(reports=True, db=Db.OBEYED))(bench)
 
 
 def bench(

@@ -16,7 +16,7 @@ import typer
 
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage
-from kvctl.effects import Changes
+from kvctl.effects import Changes, Db
 
 if TYPE_CHECKING:
     from kvctl.console.app import Console
@@ -32,7 +32,7 @@ NoMouse = Annotated[
 
 def register(app: typer.Typer) -> None:
     """Add this command."""
-    command(app, Changes(host=True, terminal=True))(dashboard)
+    command(app, Changes(host=True, terminal=True, db=Db.OBEYED))(dashboard)
 
 
 def dashboard(

@@ -16,7 +16,7 @@ import typer
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage, seconds
 from kvctl.client.errors import KvError
-from kvctl.effects import Changes
+from kvctl.effects import Changes, Db
 
 if TYPE_CHECKING:
     from kvctl.operate.load import CheckedLoad
@@ -31,7 +31,7 @@ LAST_LOOKS = 3
 
 def register(app: typer.Typer) -> None:
     """Add the command."""
-    command(app, Changes(terminal=lambda given: given["for_"] is None))(load)
+    command(app, Changes(terminal=lambda given: given["for_"] is None, db=Db.OBEYED))(load)
 
 
 def load(

@@ -2,11 +2,11 @@
 
 Promises: one connection stays open, so that a get takes about a millisecond. After each command the
 time that it took is shown, and the node that answered. Ctrl-C ends the command and not the shell. If
-a node dies, the next one answers. Never: ends because a command fails; moves to another cluster,
-except by an `up`, `down --wipe` or `config` command that is typed into it.
+a node dies, the next one answers. Never: goes on after a failure, unless a person types the commands;
+moves to another cluster, except by an `up`, `down --wipe` or `config` command that is typed into it.
 
     kvctl shell                     a prompt with completion, history and colours
-    kvctl shell < commands.txt      one command a line; the exit code is that of the last failure
+    kvctl shell < commands.txt      one command a line; it exits with the code of the first failure
 """
 
 from __future__ import annotations
@@ -16,12 +16,13 @@ import re
 import shlex
 import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import typer
 
+from kvctl.cli.commands import wants_json
 from kvctl.cli.dispatch import INTERRUPTED, run
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.running import Kept, Shared
@@ -29,7 +30,7 @@ from kvctl.cli.line.signals import ending
 from kvctl.cli.line.tree import tree_of
 from kvctl.cli.line.words import Usage
 from kvctl.client.errors import KvError, NoEndpoint, Unavailable
-from kvctl.effects import Changes
+from kvctl.effects import Changes, Db
 from kvctl.local.dotlog import forget_dots
 from kvctl.target import resolve_target
 
@@ -45,18 +46,12 @@ _LINE = re.compile(
     """,
     re.VERBOSE | re.DOTALL,
 )
+"""A command of a script. A bare CR ends one too, unless it is quoted."""
 
 
 def register(app: typer.Typer) -> None:
     """Add this command."""
-    command(app, Changes(host=True, terminal=True))(shell)
-
-
-def _script_lines(source: Iterable[str]) -> Iterator[str]:
-    """The lines of a script. A bare CR ends one too, unless it is quoted."""
-    for text in source:
-        for match in _LINE.finditer(text):
-            yield match[0]
+    command(app, Changes(host=True, terminal=True, db=Db.OBEYED))(shell)
 
 
 def shell(ctl: Ctl) -> None:
@@ -66,7 +61,7 @@ def shell(ctl: Ctl) -> None:
     lines = Lines(ctl.shared)
     try:
         if not (sys.stdin.isatty() and sys.stdout.isatty()) or plain(sys.stdout):
-            raise typer.Exit(lines.run_all(sys.stdin))
+            raise typer.Exit(lines.run_all(sys.stdin, goes_on=sys.stdin.isatty()))
         from kvctl.cli.programs.prompt import ShellPrompt
 
         talk(lines, ShellPrompt(lines.tree, ctl))
@@ -151,22 +146,27 @@ class Lines:
             self.close()  # a client stays with its cluster, and this may be a new one
         return Done(code, time.monotonic() - begun, shared.coordinator)
 
-    def run_all(self, source: Iterable[str]) -> int:
-        """Run every line. Returns the exit code of the last command that failed.
+    def run_all(self, source: Iterable[str], *, goes_on: bool = False) -> int:
+        """Run the lines up to the first that fails, and return its exit code.
 
-        If none did, it is that of `Usage` if a line cannot be read, and otherwise 0.
+        With `goes_on` all lines are run, and the code is that of the last failure.
         """
         code = 0
-        for line in _script_lines(source):
-            words = self.split(line)
-            if words is None:
-                code = code or Usage.exit
-                continue
-            if words[:1] and words[0] in ENDS:
-                break
-            code = (self.run(words).code if words else 0) or code
-            if ending.exit:
-                return ending.exit
+        for number, text in enumerate(source, 1):
+            for match in _LINE.finditer(text):
+                words = self.split(match[0])
+                if words is None:
+                    code = Usage.exit
+                elif words and words[0] in ENDS:
+                    return code
+                elif words:
+                    code = self.run(words).code or code
+                if ending.exit:
+                    return ending.exit
+                if code and not goes_on:
+                    if not wants_json([*sys.argv[1:], *(words or ())]):
+                        print(f"kvctl: stopped at line {number}, which failed", file=sys.stderr)
+                    return code
         return code
 
     def close(self) -> None:

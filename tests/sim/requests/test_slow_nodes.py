@@ -161,7 +161,9 @@ def test_a_redis_client_chooses_r_and_w_for_the_commands_that_follow():
     assert replies[:4] == [b"OK", b"OK", b"1", b"OK"] and "CLUSTERDOWN" in str(replies[4])
 
 
-@pytest.mark.parametrize("words", ["strong R 1", "quorum W local", "eventual R", "eventual R 0"])
+@pytest.mark.parametrize(
+    "words", ["strong R 1", "quorum W local", "eventual R", "eventual R 0", "eventual all"]
+)
 def test_a_wrong_quorum_leaves_the_mode_as_it_is(words):
     client = Client(started(), "n1")
     assert "ERR " in str(client.ask(f"KV.MODE {words}"))
