@@ -204,7 +204,7 @@ def test_a_peer_without_a_value_refuses_what_a_prepare_would_have_stopped(why):
 def test_a_proposal_whose_bases_were_damaged_is_dropped(bases):
     hand = newest()
     assert hand.say(N2, replace(propose(EARLY), bases=bases)) == []
-    assert hand.counters["nonsense"] == 1
+    assert hand.counters["malformed_messages"] == 1
 
 
 @pytest.mark.parametrize("made", [False, True])

@@ -120,9 +120,9 @@ def test_a_waiter_reads_nothing_for_a_dead_member_and_is_still_woken():
     world.crash("n3")
     world.run(8_000)
     counters = world.node("n1").local.counters
-    reads = counters["strong_one_trip"]
+    reads = counters["strong_one_trip_reads"]
     world.run(10_000)
-    assert counters["strong_one_trip"] == reads > 0
+    assert counters["strong_one_trip_reads"] == reads > 0
     ask(world, "n2", "RPUSH jobs one")
     world.run(100)
     assert replies == [[b"jobs", b"one"]]

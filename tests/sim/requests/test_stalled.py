@@ -67,7 +67,9 @@ WAYS = {
     "one round of a register": Way(WRITES["one command"], "strong_writes"),
     "a register of other nodes": Way(WRITES["one command"], "strong_rounds", key="foreign"),
     "one function": Way(WRITES["a pipeline on one key"], "strong_writes"),
-    "functions in one round": Way(WRITES["a pipeline on one key"], "strong_riders", clients=3),
+    "functions in one round": Way(
+        WRITES["a pipeline on one key"], "strong_batched_writes", clients=3
+    ),
     "a swap": Way(WRITES["a script"], "scripts"),
     "swaps in two batches": Way(WRITES["a script"], "scripts", nodes=3, clients=3),
     "a swap of a foreign key": Way(WRITES["a script"], "scripts", key="foreign"),
