@@ -18,6 +18,7 @@ rebuild/       how a damaged SQLite table is rebuilt from its good rows
 faults.py      what an ordered fault does; `faulty.py` puts it between the loop and the world
 flags.py       the flags of `kvnode run`, also from a file and the environment
 joining.py     how a new node learns of its cluster, or founds it
+conversion.py  no data directory is converted beside a member that is too old
 vitals.py      the process and the disk in figures
 monitoring/    metrics, probes, and the word to a service manager
 audit.py       the stored record of destructive commands; `destructive.py` finds them
