@@ -29,9 +29,9 @@ def test_only_a_final_star_after_a_text_suggests_a_prefix(key, command):
     assert pattern_advice(key).partition(": ")[2] == command
 
 
-def test_the_reply_of_an_older_node_leaves_open_what_a_delete_found():
-    older = msgspec.msgpack.encode([22, 1, 1, 2, 2, 7, 9, {}, None, b"", False, b""])
-    reply = msgspec.msgpack.decode(older, type=messages.Written)
+def test_a_reply_without_the_field_leaves_open_what_a_delete_found():
+    short = msgspec.msgpack.encode([22, 1, 1, 2, 2, 7, 9, {}, None, b"", False, b""])
+    reply = msgspec.msgpack.decode(short, type=messages.Written)
     view = written_view("delete", Written(b"k", 2, 2, {}, found=reply.found), best_effort=False)
     assert view.data["found"] is None and "not known" in view.brief
 
