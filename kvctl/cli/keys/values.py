@@ -230,7 +230,7 @@ def delete(
                 )
             return delete_prefix(ctl, prefix, w, as_, yes=yes, dry_run=dry_run)
         refuse_nodes(keys or (), yes=yes)
-        return delete_all(ctl, [key_bytes(key) for key in keys or ()], w, mode, as_, blind=True)
+        return delete_all(ctl, [key_bytes(key) for key in keys or ()], w, mode, as_)
     written = ctl.writer(as_).delete(
         key_bytes(keys[0]), w=w, mode=mode, context=context, if_match=if_match, via=via, story=True
     )
@@ -247,12 +247,12 @@ def delete_question(given: Parameters) -> str:
 def delete_prefix(
     ctl: Ctl, prefix: str, w: str | None, writer: str | None, *, yes: bool, dry_run: bool
 ) -> None:
-    """Delete every key that begins with the prefix, each in the mode in which it was written."""
+    """Delete what the keys with a prefix hold when they are listed. Later writes stay."""
     from kvctl.operate.deletions import report_deletion
     from kvctl.output import Table, View, show, tally
 
     start = ctl.prefix(prefix)
-    found = [item.key for item in scan_keys(ctl.client(), start, thorough=True)]
+    found = {item.key: item.context for item in scan_keys(ctl.client(), start, thorough=True)}
     verb = "begins" if len(found) == 1 else "begin"
     what = f"delete {tally(len(found), 'key')} that {verb} with '{show(prefix)}'"
     if dry_run:

@@ -10,13 +10,16 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from kvctl.cli.line.running import Ctl, key_bytes
 from kvctl.cli.line.words import Usage
+from kvctl.client.blocking import delete_as_read
 from kvctl.client.errors import KvError, include_doubt
 from kvctl.output import Object, Table, View, show, suggest, tally
 from kvctl.render.keys import written_view
+from kvnode.protocol import causes
 
 if TYPE_CHECKING:
     from kvctl.client.items import Written
@@ -42,7 +45,7 @@ def delete_plainly(ctl: Ctl, keys: Sequence[str]) -> None:
         show_deleted(ctl, ctl.writer().delete(key_bytes(keys[0]), story=True))
     else:
         refuse_nodes(keys, yes=False)
-        delete_all(ctl, [key_bytes(key) for key in keys], None, None, blind=True)
+        delete_all(ctl, [key_bytes(key) for key in keys], None, None)
 
 
 def show_receipt(
@@ -83,30 +86,38 @@ def refuse_nodes(keys: Sequence[str], *, yes: bool) -> None:
 
 def delete_all(
     ctl: Ctl,
-    found: list[bytes],
+    found: list[bytes] | dict[bytes, str],
     w: str | None,
     mode: str | None,
     writer: str | None = None,
     *,
-    blind: bool = False,
     report: Callable[[int], object] | None = None,
 ) -> None:
     """Delete keys in batches.
 
-    If this is done `blind`, nobody has listed the keys: they may have had no value. Raises the first
-    error after all of them were tried. `report` gets the number of deleted keys.
+    found: the keys that were typed, which may have no value; or those of a listing, with their contexts.
+    Raises the first error after all of them were tried. `report` gets the number of deleted keys.
     """
     client, begun = ctl.writer(writer), time.monotonic()
+    blind = isinstance(found, list)
     errors: list[tuple[str | bytes, KvError]] = []
     receipts: list[Written] = []
-    for batch in (found[i : i + CHUNK] for i in range(0, len(found), CHUNK)):
-        told = client.delete_many(batch, w=w, mode=mode, return_errors=True)
-        errors += [(k, error) for k, error in told.items() if isinstance(error, KvError)]
-        receipts += [each for each in told.values() if not isinstance(each, KvError)]
+    keys = iter(found)
+    while batch := list(islice(keys, CHUNK)):
+        if isinstance(found, list):
+            results = client.delete_many(batch, w=w, mode=mode, return_errors=True)
+        else:
+            results = delete_as_read(client, {key: found[key] for key in batch}, w)
+        errors += [(k, error) for k, error in results.items() if isinstance(error, KvError)]
+        receipts += [each for each in results.values() if not isinstance(each, KvError)]
+    newer = sum(error.cause == causes.KEY_CHANGED for _, error in errors)
+    errors = [(key, error) for key, error in errors if error.cause != causes.KEY_CHANGED]
+    if newer:
+        ctl.note(f"kept {tally(newer, 'key')}, written after the listing")
     if report is not None:
-        report(len(found) - len(errors))
+        report(len(receipts))
     figures: Object = {
-        "deleted": len(found) - len(errors),
+        "deleted": len(receipts),
         "failed": len(errors),
         "took_ms": round((time.monotonic() - begun) * 1000),
     }

@@ -4,9 +4,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from kvctl import Client
 from kvctl.cli.commands import WITH_VALUE
 from kvctl.cli.line.command import SHARED
-from kvctl.cli.line.running import Shared
+from kvctl.cli.line.running import Ctl, Shared
 from kvctl.cli.line.tree import invoke, tree_of
 from kvctl.cli.line.words import Usage
 from kvctl.effects import Db, Reads
@@ -123,3 +124,18 @@ def test_down_wipes_no_cluster_that_other_commands_do_not_use(kvctl):
     assert kvctl("down", "--name", "scratch", "--wipe", "--yes").code == 0
     assert kvctl("get", "thesis").text.strip() == "precious"
     assert kvctl("down").code == 0
+
+
+def test_a_delete_by_prefix_leaves_what_is_written_while_it_asks(kvctl, monkeypatch):
+    address = kvctl.up(1, "-q", "16", "-o", "json").json["connect"]
+    monkeypatch.setenv("KVCTL_HOME", str(kvctl.home))
+    with Client(address, 20) as kv:
+
+        def write(value, *names):
+            for mode in ("eventual", "strong"):
+                kv.put_many({f"job:{name}:{mode}": value for name in names}, mode=mode)
+
+        write(b"old", "done", "again")
+        monkeypatch.setattr(Ctl, "confirm", lambda *_, yes: write(b"new", "again", "next"))
+        assert invoke(["delete", "--prefix", "job:"], Shared()) == 0
+        assert [item.value for item in kv.scan("job:")] == [b"new"] * 4
