@@ -13,6 +13,7 @@ orders.py        the standing orders, and the limits that hold work back; `order
 staged.py        the note about changes that were staged and forgotten
 directories.py   the nodes that were started on another node's data directory
 thresholds.py    from where on a figure deserves a warning; the console uses them, too
+durations.py     lengths of time, for people
 conditions.py    the conditions of `kvctl wait`
 shape.py         members, moves and how far they are; what a plan costs
 movetime.py      how long a move takes, by those that were measured

@@ -43,6 +43,7 @@ from kvctl.output import suggest
 from kvnode.config.tomlfile import TomlError, read_toml
 from kvnode.protocol import causes, events
 from kvnode.protocol.founders import LOCAL_NODE_VARIABLE
+from kvnode.protocol.names import endpoint_of
 
 if TYPE_CHECKING:
     from kvctl.client.blocking import Client
@@ -592,11 +593,11 @@ def check_ports(addresses: list[str], *, founded: bool = False) -> None:
     Nodes that are `founded` can start on no other ports, because the ring in their data names these.
     """
     for address in addresses:
-        host, _, port = address.rpartition(":")
+        host, port = endpoint_of(address)
         with socket.socket() as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
-                probe.bind((host, int(port)))
+                probe.bind((host, port))
             except OSError as error:
                 holder, way_out = _holder(int(port))
                 why = f"port {port} cannot be used: {os.strerror(error.errno or 0)}{holder}"

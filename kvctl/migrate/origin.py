@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kvctl.client.errors import Invalid, KvError, Refused
-from kvctl.facts.health import span
+from kvctl.facts.durations import span
 
 if TYPE_CHECKING:
     from kvctl.migrate.server import RedisServer

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kvctl.facts.diagnosis.shared import without_repeats
+from kvctl.facts.durations import span
 from kvctl.facts.evidence import Evidence
-from kvctl.facts.health import span
 from kvctl.facts.rules import NOTE, Finding
 from kvctl.labels import label_of
 from kvctl.output import Object, Table, View, escape, show, utc

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from kvctl.facts.health import size, span
+from kvctl.facts.durations import span
+from kvctl.facts.health import size
 from kvctl.labels import label_of
 from kvctl.output import Json, Object, Table, View, aligned, show, tally, to_json, utc
 from kvctl.render.cluster import Faults, nodes_json

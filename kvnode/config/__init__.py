@@ -32,7 +32,7 @@ socket.
     activity.py     sampling of hot keys, slow requests and clients
     queues.py       sampling of lists and streams
     history.py      measurements of the process, its links and its clients; their history
-    textfile.py     the encoding of a text file, by its first bytes
+    privatefile.py  opens a file that only its owner may read
 
 Code reads all of them as `config.NAME`; the tests and the planted bugs change them there. How long
 a simulated run may take is no limit of a node: that stays in `kvnode.sim`.

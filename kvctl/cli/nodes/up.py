@@ -27,6 +27,7 @@ from kvctl.effects import Changes, Db, Destroys
 from kvctl.local.spec import NODES_MAX
 from kvctl.output import suggest
 from kvnode.config import PAIR_BYTES_CEILING, PRESETS, Settings
+from kvnode.protocol.names import port_of
 
 if TYPE_CHECKING:
     from kvctl.local.cluster import Cluster, ClusterSpec
@@ -367,7 +368,7 @@ def with_doors(
         sentinel_above=above.get("sentinel", 0),
         dynamodb_chosen=kept or ports["dynamodb"] is not None,
     )
-    used = [int(address.rpartition(":")[2]) for address in spec.listens(*spec.nodes)]
+    used = [port_of(address) for address in spec.listens(*spec.nodes)]
     nodes = f"{len(spec.nodes)} nodes from port {spec.base_port} on"
     if max(used) > 65535:
         raise Usage(f"{nodes} need port {max(used)}: the highest port is 65535")
@@ -573,7 +574,7 @@ def advise(ctl: Ctl, cluster: Cluster) -> None:
         )
     door = cluster.spec.doors(cluster.spec.nodes[0]).get("redis")
     if door and cluster.running():
-        ctl.note("For Redis clients: " + redis_cli(cluster, door.rpartition(":")[2]))
+        ctl.note("For Redis clients: " + redis_cli(cluster, str(port_of(door))))
     if cluster.spec.sentinels and cluster.running():
         ctl.note(f"For Sentinel clients: {','.join(cluster.spec.sentinels)}")
     if (endpoint := dynamodb_endpoint(cluster.spec)) and cluster.running():

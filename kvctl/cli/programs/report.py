@@ -58,8 +58,7 @@ def report(
 
 
 def _view(found: Summary, out: Path) -> View:
-    from kvctl.console.text.figures import took
-    from kvctl.facts.health import span
+    from kvctl.facts.durations import span, took
     from kvctl.output import Table, View, show, utc
 
     data = found.json() | {"html": str(out)}

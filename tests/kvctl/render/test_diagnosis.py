@@ -129,7 +129,7 @@ FALL = {"seconds": [120], "keys": 7_000, "keys_removed": 3_000}
 def test_a_slow_disk_is_told_with_its_figures_and_its_time():
     (finding,) = notes(history(**SLOW_DISK))
     assert finding.detail == (
-        "n3's disk is slow: syncs take 150 ms, against 2.0 ms on the others, since 14:02:00 UTC"
+        "n3's disk is slow: syncs take 150ms, against 2.0ms on the others, since 14:02:00 UTC"
     )
     assert [series.label for series in finding.evidence[0].series] == ["n3", "n1", "n2"]
     (finding,) = notes(history(range(120, 180), ("n1", "n2"), **SLOW_DISK))
@@ -266,7 +266,7 @@ def test_disks_that_are_about_as_slow_are_no_contrast():
     measured = history(victims=NODES, syncs=timing(10, 24))
     measured.nodes["n3"] = history(syncs=timing(10, 27)).nodes["n3"]
     (finding,) = notes(measured)
-    assert "syncs take 27 ms, and 24 ms on the others" in finding.detail
+    assert "syncs take 27ms, and 24ms on the others" in finding.detail
 
 
 def test_a_crash_before_the_first_saved_sample_has_no_duration():
@@ -349,7 +349,7 @@ def test_background_work_that_delays_requests_in_the_socket_shows_in_round_trips
         )
         measured.nodes[peer] = history(victims=[peer], links=late).nodes[peer]
     (finding,) = notes(measured)
-    assert finding.detail.startswith("a scrub on n3 slows clients: a round trip to it is 8.0 ms")
+    assert finding.detail.startswith("a scrub on n3 slows clients: a round trip to it is 8.0ms")
 
 
 def test_steady_background_work_is_not_blamed_for_a_slow_moment():
@@ -463,9 +463,9 @@ def test_a_busy_client_can_leak_too():
 @pytest.mark.parametrize(
     ("figures", "said"),
     [
-        ({"rows": 7_000, "work_by_command": {"mset": 20, "keys": 140}}, "KEYS: 140 ms of work"),
+        ({"rows": 7_000, "work_by_command": {"mset": 20, "keys": 140}}, "KEYS: 140ms of work"),
         ({"rows": 4_000, "work_by_command": {"mset": 100, "keys": 60}}, "MSET: 2"),
-        ({"rows": 7_000, "work_by_command": {"mset": 20, "scan": 140}}, "KEYS: 140 ms of work"),
+        ({"rows": 7_000, "work_by_command": {"mset": 20, "scan": 140}}, "KEYS: 140ms of work"),
         ({"rows": 7_000}, "KEYS: "),
     ],
 )

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from kvctl import output
 from kvctl.cli.line.words import Usage, byte_count, moment_ms, seconds
-from kvctl.facts.diagnosis.wording import clock, duration
-from kvctl.facts.health import span
+from kvctl.facts.diagnosis.wording import clock
+from kvctl.facts.durations import span, took
 from kvctl.operate.ports import port_notes
 from kvnode.protocol.reports import DoorView
 from kvnode.protocol.ring import Member
@@ -33,7 +33,7 @@ def test_a_client_port_that_accepts_no_connection_is_a_note():
 
 @given(st.integers(0, 10**11))
 def test_printed_times_and_sizes_can_be_typed_back(number):
-    for text in span(number), duration(number), f"{number:,} ms":
+    for text in span(number), took(number), f"{number:,} ms":
         assert seconds(text) == pytest.approx(number / 1000, rel=0.05, abs=1)
     assert byte_count(output.size(number)) == pytest.approx(number, rel=0.05)
     assert byte_count(f"{number:,} bytes") == number
