@@ -2,7 +2,7 @@
 
     python -m tests.harness.reword tests/core -x
 
-Only the frozen table, fields and the names of settings keep their words.
+Only stored sentences, fields, the names of settings and the causes of `OF_REDIS` keep their words.
 A test that fails in the copy has found code that decides by a sentence,
 or quotes one itself. Tests that are about the words carry the mark `wording`, and are left out.
 """
@@ -28,13 +28,20 @@ def _reworded(sentence):
 
 """
 DECLARATIONS = """
-for _each in {registry}.values():
-    _each.sentence = _reworded(_each.sentence)
+for _name, _each in {registry}.items():
+    if _name not in {kept}:
+        _each.sentence = _reworded(_each.sentence)
 """
+OF_REDIS = (
+    *("wrong_arity", "script_not_compiled", "string_too_large", "string_above_ceiling"),
+    *("collection_too_large", "element_too_large", "transaction_too_large", "no_pages_in_cache"),
+    *("reads_too_many_pages", "writes_too_many_pages"),
+)
+"""Errors of commands. Redis and memcached clients get no cause, so the words are their interface."""
 APPENDED = {
     "causes.py": "from kvnode.protocol.failures import CAUSES"
-    + DECLARATIONS.format(registry="CAUSES"),
-    "events.py": DECLARATIONS.format(registry="EVENTS"),
+    + DECLARATIONS.format(registry="CAUSES", kept=OF_REDIS),
+    "events.py": DECLARATIONS.format(registry="EVENTS", kept=()),
     "refusals.py": "SENTENCES.update({code: _reworded(text) for code, text in SENTENCES.items()})\n",
 }
 

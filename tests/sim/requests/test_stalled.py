@@ -452,10 +452,10 @@ WAYS_OUT = {
     "Minter": {"requests/writer.py"},
     "ForwardTransaction": {"transactions/forwarding.py"},
     "commit": {"transactions/commit.py", "transactions/receipts.py"},
-    "forwarded=": {"requests/forwarder.py", "requests/readanswers.py"},
+    "forwarded=": {"requests/forwarder.py"},
 }
 """What makes a version or forwards a write, and the files that use it. Each asks `state/abandoned.py`, but for
-`receipts.py`, which settles, and `readanswers.py`, which forwards gets."""
+`receipts.py`, which settles."""
 
 
 def test_no_write_has_a_way_out_that_does_not_ask_the_rule():
