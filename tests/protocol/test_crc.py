@@ -1,4 +1,4 @@
-"""The fast CRC is that of zlib, by which logs are read and older members check registers."""
+"""The fast CRC is that of zlib, by which logs are read and members check registers."""
 
 import random
 import zlib
