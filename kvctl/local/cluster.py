@@ -57,6 +57,8 @@ STOP_S = 10.0
 START_S = 60.0
 """How long `up` waits at most for the nodes to see each other. A busy machine may take half a minute to
 start five. A node that ends is noticed at once."""
+RELOAD_S = 10.0
+"""How long the running nodes have to confirm a new list of identities."""
 SURE_S = 3.0
 """How long `up` then waits for all of them to count for `quorum` reads."""
 LOOK_S = 0.02
@@ -332,7 +334,7 @@ class Cluster:
 
     def reload_keys(self) -> list[str]:
         """Have the running nodes read the list of identities again. Returns those that did not
-        confirm it within `SURE_S`.
+        confirm it within `RELOAD_S`.
         """
         before: dict[str, int] = {}
         late, deadline = list(self.running()), math.inf
@@ -346,7 +348,7 @@ class Cluster:
                         processes.send(process, signal.SIGHUP)
                 elif count is not None and count > before[name]:
                     late.remove(name)
-            deadline = min(deadline, time.monotonic() + SURE_S)  # from when all have their signal
+            deadline = min(deadline, time.monotonic() + RELOAD_S)  # from when all have a signal
             time.sleep(LOOK_S)
         return late
 
