@@ -261,7 +261,7 @@ def commit(
     from kvctl.cli.nodes import printedplan
     from kvctl.client.growth import require_no_lone_founder
     from kvctl.client.space import must_fit, require_space
-    from kvctl.facts.shape import transfers
+    from kvctl.facts.shape import cost, transfers
     from kvctl.render.shape import staged_text
 
     begun = time.monotonic()
@@ -275,7 +275,7 @@ def commit(
     what = f"commit plan {found.id} ({changes}): {moved} replicas move"
     told = ctl.look()
     risks = _losses(told, found)
-    _warn(ctl, found.warnings)
+    _warn(ctl, cost(found, told).warnings)
     require_no_lone_founder(found, told)
     if must_fit(found) and not ignore_space:  # Here, so that a dry run is refused too.
         require_space(found, told, "--ignore-space")
