@@ -96,7 +96,7 @@ def resolve_target(connect: str | None, use_context: str | None = None) -> Targe
     """The target that `--connect`, `--use-context` or the settings select now. Raises `KvError`."""
     if use_context is not None:
         return named_target(use_context)
-    if not connect and (inherited := inherited_target()):
+    if connect is None and (inherited := inherited_target()):
         return inherited
     found = endpoints.resolve(connect)
     return Target(found.addresses, found.origin, configured_key())

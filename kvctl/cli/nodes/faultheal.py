@@ -15,13 +15,14 @@ from kvctl.cli.line.command import Ctl
 from kvctl.cli.line.words import Usage
 from kvctl.cli.nodes import nodefault
 from kvctl.cli.nodes.localcluster import ClusterName, local_cluster
-from kvctl.client.errors import NoEndpoint, Refused
+from kvctl.client.errors import KvError, NoEndpoint, Refused
 from kvctl.output import suggest
 
 if TYPE_CHECKING:
     from kvctl.client.blocking import Client
     from kvctl.local.cluster import Cluster
     from kvctl.render.faults import Listed
+    from kvnode.protocol.types import NodeId
 
 
 def heal(
@@ -38,11 +39,27 @@ def heal(
     cluster = local_cluster(ctl, name)
     # The processes come first, so that a node that was paused hears the second order, too.
     healed = [] if cluster is None else _heal_processes(cluster, fault)
+    deaf: dict[NodeId, KvError] = {}
     if not any(each.id == fault for each in healed):
-        healed += _heal_inside(ctl, fault or "", name, alone=cluster is None, found=bool(healed))
+        inside, deaf = _heal_inside(
+            ctl, fault or "", name, alone=cluster is None, found=bool(healed)
+        )
+        healed += inside
     ctl.show(faults_view("fault.heal", healed, time.time_ns() // 1_000_000))
     if cluster is not None and every and not healed:
         _note_ended(ctl, cluster)
+    _require_answers(deaf, cluster)
+
+
+def _require_answers(deaf: dict[NodeId, KvError], cluster: Cluster | None) -> None:
+    """Raise the error of the nodes that may still have a fault. A stopped local node has none."""
+    from kvctl.operate.orders import worst
+
+    if cluster is not None:
+        stopped = {node.name for node in cluster.spec.nodes} - set(cluster.running())
+        deaf = {node: error for node, error in deaf.items() if node not in stopped}
+    if deaf:
+        raise worst(deaf, "faults may still be active", "run this again when those nodes answer")
 
 
 def _note_ended(ctl: Ctl, cluster: Cluster) -> None:
@@ -84,8 +101,9 @@ def _heal_processes(cluster: Cluster, wanted: str | None) -> list[Listed]:
 
 def _heal_inside(
     ctl: Ctl, wanted: str, name: str | None, *, alone: bool, found: bool
-) -> list[Listed]:
-    """End this fault inside nodes, or those of this node, or all. Returns what was ended.
+) -> tuple[list[Listed], dict[NodeId, KvError]]:
+    """End this fault inside nodes, or those of this node, or all. Returns what was ended, and the
+    error of each node that did not answer.
 
     `found` says that something was healed already. If nothing is, this raises `NoSuchObject`, or the
     error of a node that may still have the fault.
@@ -104,7 +122,7 @@ def _heal_inside(
     except NoEndpoint:
         if (wanted and not found) or alone:
             raise
-        return []
+        return [], {}
     # A node that refuses faults has none, so its refusal is no problem.
     deaf = {
         node: error
@@ -125,9 +143,7 @@ def _heal_inside(
                 "kvctl fault ls",
             )
         raise NoSuchObject(f"there is no fault and no node {wanted}", "kvctl fault ls")
-    for node in deaf:
-        ctl.note(f"{node} did not answer: its faults end when they expire")
-    return healed
+    return healed, deaf
 
 
 def _faults_of(client: Client, node: str) -> list[str]:

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvctl import Client
+from kvctl import Client, Invalid
 from kvctl.cli.commands import WITH_VALUE
 from kvctl.cli.line.command import SHARED
 from kvctl.cli.line.running import Ctl, Shared
@@ -139,3 +139,30 @@ def test_a_delete_by_prefix_leaves_what_is_written_while_it_asks(kvctl, monkeypa
         monkeypatch.setattr(Ctl, "confirm", lambda *_, yes: write(b"new", "again", "next"))
         assert invoke(["delete", "--prefix", "job:"], Shared()) == 0
         assert [item.value for item in kv.scan("job:")] == [b"new"] * 4
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "delete --prefix a --prefix b --yes",
+        "export --db 1 --db=2",
+        "node can-stop --rack a --rack b",
+        "auth new ann --databases 1 --databases 2",
+    ],
+)
+def test_a_repeated_selection_is_refused(kvctl, line):
+    ran = kvctl(*line.split())
+    assert ran.code == 2 and "only once" in ran.errors
+
+
+def test_an_empty_address_does_not_select_the_default_cluster(kvctl, monkeypatch):
+    kvctl.up(1)
+    assert kvctl("put", "k", "kept").code == 0
+    ran = kvctl("delete", "k", "--connect", "")
+    assert ran.code == 2 and "empty" in ran.errors
+    monkeypatch.setenv("KVCTL_HOME", str(kvctl.home))
+    for nothing in ("", []):
+        with pytest.raises(Invalid, match="empty"):
+            Client(nothing)
+    with Client() as kv:
+        assert kv.get("k").value == b"kept"
