@@ -38,7 +38,7 @@ FAILURES = {
     Flaw.RULE_5_NO_NAME: ("hedge-and-set", RETURNED),
     Flaw.RULE_6_MERGES_ALL: ("read-and-cleanup", HIDDEN),
     Flaw.RULE_8_IGNORES_NAME: ("hedge-and-increment", RETURNED),
-    Flaw.RULE_8_OWN_VERSION_IS_ENOUGH: ("hedge-beside-a-value", RETURNED),
+    Flaw.RULE_8_OWN_VERSION_IS_ENOUGH: ("hedge-beside-a-value", HIDDEN),
     Flaw.CLEANUP_AFTER_MAJORITY: ("read-and-cleanup", VANISHED),
     Flaw.CLEANUP_IS_A_DELETE: ("cleanup", HIDDEN),
     Flaw.CLEANUP_MAKES_ECHOES: ("cleanup-and-second-rounds", HIDDEN),
@@ -48,6 +48,7 @@ FAILURES = {
     Flaw.NO_WRITE_BACK: ("read-and-edit", HIDDEN),
     Flaw.VOTE_HIDES_OTHER_ATTEMPT: ("hedge-and-increment", RETURNED),
     Flaw.ABSORBS_OPEN_NAME: ("repair-and-second-round", RETURNED),
+    Flaw.COVERS_ITS_SUCCESSOR: ("hedge-beside-a-successor", RETURNED),
     Flaw.LATE_ROUND: ("late-round", HIDDEN),
     Flaw.LATE_PUT_COVERS_ALL: ("late-put", HIDDEN),
 }
