@@ -196,6 +196,9 @@ def test_a_table_comes_back_under_a_new_name_with_its_index(nodes, run, tmp_path
     items = db.scan(TableName="orders", ConsistentRead=True)["Items"]
     run("create", path)
     db.delete_item(TableName="orders", Key=typed(pk="a"))
+    assert "--table NAME" in run("restore", path, "--merge", code=9).errors
+    run("restore", path, "--merge", "--allow-incomplete")
+    run("restore", path, "--merge", "--db", 0)
     restore = "restore", path, "--merge", "--table"
     run(*restore, "missing", code=5)
     run(*restore, "orders", "--as", "orders", code=7)

@@ -55,7 +55,10 @@ AllowIncomplete = Annotated[
     ),
 ]
 AcceptIncomplete = Annotated[
-    bool, typer.Option("--allow-incomplete", help="Accept a backup that is marked as incomplete.")
+    bool,
+    typer.Option(
+        "--allow-incomplete", help="Accept an incomplete backup, or a merge that leaves out tables."
+    ),
 ]
 At = Annotated[
     str | None,
@@ -312,6 +315,7 @@ def restore(
         overwrite=overwrite,
         bytes_per_s=byte_rate(rate),
         dry_run=dry_run,
+        allow_incomplete=allow_incomplete,
     )
     with open_chain(path) as chain:
         MergeCommand(ctl, chain, options).run(yes=yes)
