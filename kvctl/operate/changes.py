@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
+from kvctl.client.blocking import put_as_given
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item, Sibling, Written
 from kvctl.operate.copying import CopiedValue, CopyOptions, write_copy
@@ -35,7 +36,7 @@ class KeyChange(NamedTuple):
         context = self.written.context
         mode = "strong" if self.written.register else None
         if not self.before.found:
-            client.delete(key, if_match=context, mode=mode)
+            _delete(client, key, context, mode)
             return
         if self.before.is_description:
             raise Invalid("a stream, or a collection of more than 1 MB, cannot be brought back")
@@ -53,11 +54,19 @@ def replace_value(
     if item.register and mode is None:
         mode = "strong"
     if value is None:
-        written = client.delete(item.key, if_match=item.context, mode=mode)
+        written = _delete(client, item.key, item.context, mode)
     else:
         options = CopyOptions(mode, if_match=item.context, story=True)
         written = write_copy(client, item.key, CopiedValue((value,)), options)
     return KeyChange(item, written)
+
+
+def _delete(client: Client, key: bytes, context: str, mode: str | None) -> Written:
+    """Delete a key that is still as it was read, and leave it its mode. Raises `KvError`."""
+    result = put_as_given(client, {key: None}, mode=mode, if_match=context, exact=False)[key]
+    if isinstance(result, KvError):
+        raise result
+    return result
 
 
 def rename(client: Client, key: bytes, new_key: bytes) -> None:

@@ -42,7 +42,7 @@ from kvctl.cli.keys.write import (
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, key_bytes
 from kvctl.cli.line.consent import would
 from kvctl.cli.line.words import Usage, count, key_mode, some_seconds
-from kvctl.client.blocking import fetch_in_detail, get_many_in_detail, scan_keys
+from kvctl.client.blocking import get_many_in_detail, scan_keys
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item, NotFound
 from kvctl.effects import Changes, Db, Destroys, Parameters, Reads
@@ -308,7 +308,7 @@ def cp(
         typer.Option(
             metavar="MODE",
             help="eventual, quorum or strong, for both keys.",
-            show_default="eventual; strong for a cache, a register, a hash or a value with flags",
+            show_default="that of FROM",
         ),
     ] = None,
 ) -> None:
@@ -319,7 +319,7 @@ def cp(
 
     client, mode = ctl.writer(), key_mode(mode)
     key = key_bytes(target)
-    options = CopyOptions(mode, count(w, "w"), if_absent, story=True)
+    options = CopyOptions(mode, count(w, "w"), if_absent, story=True, exact=if_absent)
     try:
         item, _ = to_change(ctl, source, mode)
     except KvError as error:
@@ -335,27 +335,11 @@ def cp(
                 written = write_copy(client, key, CopiedValue(parts), options)
     else:
         values = only_value(ctl, item).siblings
-        strong = mode is None and _copy_is_strong(ctl, item, key, has_w=w is not None)
+        strong = mode is None and item.register
         if key == item.key and not if_absent:
             options = options._replace(if_match=item.context)
         written = write_copy(client, key, CopiedValue(values, strong), options)
     show_receipt(ctl, "put", written, judged=if_absent)
-
-
-def _copy_is_strong(ctl: Ctl, source: Item, target: bytes, *, has_w: bool) -> bool:
-    from kvctl.operate.caches import is_cache
-    from kvctl.operate.parts import is_no_single_value
-
-    try:
-        there = fetch_in_detail(ctl.client(), target, NO_VALUES, r="one")
-    except KvError as error:
-        if is_no_single_value(error):
-            return True
-        raise
-    # Redis and memcached clients can change registers only.
-    if there.register or (source.register and source.siblings[0].meta and not there.found):
-        return True
-    return has_w and is_cache(ctl.client())  # nodes choose the mode only at the default quorum
 
 
 def to_change(ctl: Ctl, key: str, mode: str | None) -> tuple[Item, str]:
