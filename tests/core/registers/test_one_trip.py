@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.state.floors import raise_floor
-from kvnode.core.state.modes import eventual_here
+from kvnode.core.state.modes import strong_value
 from kvnode.core.values.consensus import decode_register, pack_ballot
 from kvnode.protocol import messages as m
 from kvnode.protocol.consensus import KeyVote, Verdict, checksum_of
@@ -222,17 +222,16 @@ def test_a_refused_write_is_made_once(made):
     assert reply_in(hand.say(N3, vote_yes(second.rid))) == (41 if made else 71)
 
 
-def test_a_key_that_is_eventual_only_on_the_peers_stays_so():
-    """The proposal to n3 is delayed, so it has to be ended before the client is refused."""
+def test_a_version_that_only_the_peers_have_is_not_passed_by():
+    """The proposal to n3 is delayed, so the round that builds on the version has to end it."""
     cluster = Cluster()
     cluster.carry(N1, cluster.hands[N1].hear(CLIENT, replace(INCR, key=b"warm")))
     cluster.replies, cluster.kinds = [], set()
-    cluster.hands[N2].keep(b"a", (OLD,))
+    cluster.hands[N2].keep(b"a", (replace(OLD, value=b"40"),))
     cluster.mute.add(N3)
-    replies, _ = cluster.outcome([INCR])
-    assert replies == {1: (m.Error.CONFLICT, False)}
-    assert {m.ProposeRegisters, m.AcceptRegisters} <= cluster.kinds
-    assert eventual_here(cluster.hands[N2].local, b"a")
+    cluster.outcome([INCR])
+    assert {m.ProposeRegisters, m.PrepareRegisters, m.AcceptRegisters} <= cluster.kinds
+    assert strong_value(cluster.hands[N2].local, b"a")[0].value == b"41"
 
 
 def test_each_peer_gets_one_message_with_its_keys_and_votes_only_for_those():
