@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Generator
 from contextlib import closing, suppress
 from functools import cache, partial
 from random import Random
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
@@ -20,6 +20,7 @@ from kvctl.backup.create import ClusterSnapshot
 from kvctl.backup.file import BackupBase, BackupReader, BackupSource, BackupWriter
 from kvctl.backup.merge import KeyMerge, Merged
 from kvctl.backup.restore import plan_restore, restore
+from kvctl.client import requests as client_requests
 from kvctl.client.admin import conversion
 from kvctl.client.call import Call, Outcome
 from kvctl.client.errors import (
@@ -67,6 +68,11 @@ def _outcome(reply: ClientReply | None) -> Outcome:
     if reply is None:
         return Indeterminate("no answer", maybe_applied=True)
     return error_of(reply) if isinstance(reply, Failed) else reply
+
+
+def _builder(world: World) -> Session:
+    """A session that only makes requests. One of `SimSessions` names and sends them."""
+    return Session((), 0, Author(Random(0)), lambda: world.wall_ms / 1000)
 
 
 class SimMembers:
@@ -152,11 +158,18 @@ class SimTools:
     def evaluate(self, job: ScriptJob) -> ScriptResult:
         return _interpreter().evaluate(job, lambda *_: True)
 
+    def get(self, world: World, timeout_ms: int, key: bytes, **options: Any) -> Get:
+        return client_requests.get(_builder(world), timeout_ms, key, **options)
+
+    def put(
+        self, world: World, timeout_ms: int, key: bytes, value: bytes | None, **options: Any
+    ) -> Put:
+        return client_requests.put(_builder(world), timeout_ms, key, value, **options)
+
     def convert(
         self, world: World, db: int, key: bytes, keep: str | None
     ) -> Generator[Get | Put, history.Call, Kept | None]:
-        # This session only makes the requests. One of `library` names and sends them.
-        session = Session((), 0, Author(Random(0)), lambda: world.wall_ms / 1000)
+        session = _builder(world)
         session.db = db
         steps = conversion.steps(key, keep)
         make = next(steps)

@@ -14,6 +14,7 @@ transactions.py a small Redis of several keys, and transactions as their clients
 notifications.py  subscribers and waiters
 jobs.py         the elements of large collections; `pages.py` their stored pages
 groups.py       a consumer group delivers each entry, and only once as new
+keyspace.py     a key whose writers name no mode hides no write, and its conditions are exact
 lifetimes.py    a key that is deleted again and again loses nothing else, and nothing returns
 naming.py       Sentinel ports soon name one serving node, and keep naming it
 refusals.py     a request beyond a size limit changes nothing

@@ -5,5 +5,6 @@ registry.py  the list of all workloads, which leads to the module of each
 features.py  which pairs of features have met on one key
 history.py   what clients have done to groups of keys, and `packets.py` what Redis clients send there
 declarations.py  the operator of the cache
+defaults/    the clients that name no mode
 shared/      the keys on which workloads meet
 """
