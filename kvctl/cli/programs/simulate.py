@@ -59,7 +59,8 @@ def simulate(
         str,
         typer.Option(
             metavar="C",
-            help="native, redis, transactions, dynamodb, groups, sentinel, defaults, mixed, any, or a list: redis,backups.",
+            help="native, defaults, redis, transactions, dynamodb, groups, sentinel, mixed, any, "
+            "or a list: redis,backups.",
         ),
     ] = "native",
     rate: Annotated[
