@@ -1,7 +1,8 @@
 """Changes of one key by a person: replace, delete, rename, and undo.
 
 Promises: a key that somebody else has written meanwhile is left alone, with `Conflict`. That check is
-exact in mode `strong`. Never: removes the old name of a key before the new one holds its value.
+exact on a strong key. An eventual key stays eventual, and a race leaves siblings there.
+Never: removes the old name of a key before the new one holds its value.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ import msgspec
 from kvctl.client.blocking import put_as_given
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item, Sibling, Written
-from kvctl.operate.copying import CopiedValue, CopyOptions, write_copy
+from kvctl.operate.copying import CopiedValue, CopyOptions, strong_first, write_copy
 from kvctl.operate.parts import fetch_without_pages
 from kvctl.output import show
 from kvnode.protocol import requests
@@ -41,10 +42,13 @@ class KeyChange(NamedTuple):
         if self.before.is_description:
             raise Invalid("a stream, or a collection of more than 1 MB, cannot be brought back")
         now_ms = time.time_ns() // 1_000_000
-        values = [value for value in self.before.siblings if not 0 < value.expires_at <= now_ms]
+        values = [
+            value for value in strong_first(self.before) if not 0 < value.expires_at <= now_ms
+        ]
         if not values:
             raise Invalid("the earlier value has expired")
-        write_copy(client, key, CopiedValue(tuple(values)), CopyOptions(mode, if_match=context))
+        copy = CopiedValue.of(values, strong=self.written.register)
+        write_copy(client, key, copy, CopyOptions(mode, if_match=context))
 
 
 def replace_value(

@@ -41,7 +41,7 @@ def node_directory(path, name="sqlite"):
 
 
 def salvaged(source, workspace):
-    return {item.key: item.value for item, _ in SalvagedKeys(source, workspace)}
+    return {item.key: item.value for item in SalvagedKeys(source, workspace)}
 
 
 def contents(folder):

@@ -13,10 +13,12 @@ from random import Random
 import msgspec
 import pytest
 
+from kvctl.backup.salvage import SalvagedKeys
 from kvnode import config
 from kvnode.core.functions.stored import content_of
 from kvnode.core.topology.annotations import FACT
 from kvnode.core.values.consensus import HEAD_BYTES
+from kvnode.core.values.views import values_of, view_of
 from kvnode.protocol.annotations import Annotation, Annotations
 from kvnode.protocol.types import decode_record
 from kvnode.shell.disk.format import encode_meta
@@ -36,6 +38,9 @@ from tests.harness.shell.store import (
     register,
     scan_registers,
 )
+from tests.releases.homes import readdress
+from tools.live.procs import START_S, Cluster
+from tools.live.watching import eventually
 
 TURN_OF = dict.fromkeys(range(20), 1) | {number: 2 for number in range(20, 60) if number % 7}
 
@@ -100,6 +105,57 @@ def test_format_7_opens_with_its_consumer_groups(name, tmp_path):
     assert described(stored, "jobs") == described(expected, "jobs")
 
 
+@pytest.mark.parametrize("name", ["sqlite", pytest.param("rocksdb", marks=needs_rocksdict)])
+def test_format_8_opens_with_sides_that_replace_each_other(name, tmp_path):
+    """This is the directory of format 7, and three keys with both a record and a register of 6."""
+    unpack(name, 8, tmp_path)
+    expected = {b"absorbed": [b"6"], b"replaced": [b"100"], b"siblings": [b"6", b"100"]}
+    with closing(open_engine(name, tmp_path, "n1", "fsync", NO_FLUSH)) as engine:
+        for key, values in expected.items():
+            accepted = decode_record(engine.register(key)[HEAD_BYTES:])
+            view = view_of(engine.get(key).record(), accepted, 0)
+            assert [version.value for version in values_of(view, 0)] == values
+
+
+STRAYS_OF_FORMAT_7 = {
+    b"converted": [b"5"],
+    b"copied": [b"5"],
+    b"copied and written": [b"5", b"6"],
+    b"hidden stray": [b"eventual"],
+    b"marked": [b"5"],
+    b"missed delete": [b"strong"],
+    b"stray": [b"eventual", b"strong"],
+}
+"""The keys of a node of 0.9.0. Three conversions were interrupted, after the mark or after the copy."""
+
+
+def sorted_values(items):
+    return {item.key: sorted(sibling.value for sibling in item.siblings) for item in items}
+
+
+def test_strays_and_interrupted_conversions_open_with_every_value(tmp_path):
+    with closing(Cluster(tmp_path, 1)) as cluster:
+        unpack("strays", 7, tmp_path / "n1")
+        with opening(tmp_path / "n1", NO_FLUSH) as engine:
+            ring = engine.identity.ring
+            readdress(engine, {ring.members[0].address.encode(): cluster.endpoints.encode()})
+        cluster.start("n1")
+        cluster.wait_up(sure=True)
+        with cluster.client(20) as kv:
+            assert eventually(lambda: len(kv.fetch("stray").siblings) == 2, START_S)
+            assert sorted_values(map(kv.fetch, STRAYS_OF_FORMAT_7)) == STRAYS_OF_FORMAT_7
+            assert sorted_values(kv.scan()) == STRAYS_OF_FORMAT_7
+            assert [kv.incr(key) for key in ("converted", "copied", "marked")] == [6, 6, 6]
+            for key in STRAYS_OF_FORMAT_7:
+                kv.put(key, b"new")
+            assert sorted_values(kv.scan()) == {key: [b"new"] for key in STRAYS_OF_FORMAT_7}
+
+
+def test_a_salvage_has_every_value_of_those_keys(tmp_path):
+    unpack("strays", 7, tmp_path / "n1")
+    assert sorted_values(SalvagedKeys(tmp_path / "n1", tmp_path)) == STRAYS_OF_FORMAT_7
+
+
 def test_a_wrong_key_count_corrects_itself_beside_writes(tmp_path, monkeypatch):
     model, rng = rot.filled(tmp_path), Random(1)
     as_older_format(tmp_path, 4)
@@ -124,7 +180,7 @@ def test_a_wrong_key_count_corrects_itself_beside_writes(tmp_path, monkeypatch):
     ("owner", "name", "value", "message"),
     [
         (sqlite3, "sqlite_version_info", (3, 22, 0), "needs 3.24.0 or newer"),
-        (DiskSpace, "free_bytes", lambda _: 1_000, "free bytes to migrate from format 4 to 7"),
+        (DiskSpace, "free_bytes", lambda _: 1_000, "free bytes to migrate from format 4 to 8"),
     ],
 )
 def test_an_old_library_or_a_full_disk_leaves_the_format_as_it_is(

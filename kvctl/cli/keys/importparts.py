@@ -56,15 +56,18 @@ class PartedImport:
         key = self._first.key
         if self._last_part != self._first.parts:
             self._note_gap()
+        beside = self._first.beside
         with closing(self._spool):
-            if self._error or self.expired:
-                return self._error and self._error.about(key)
-            error = write(self._first.db, {key: CopiedValue(self._spool, strong=True)}).get(key)
-        if error is None and self._first.beside:
-            return Invalid(
-                "its strong value was written, but not its values of mode eventual"
-            ).about(key)
-        return error
+            if self._error:
+                return self._error.about(key)
+            if not self.expired:
+                copy = CopiedValue(self._spool, strong=True, beside=beside)
+            elif beside:
+                self.expired = False
+                copy = CopiedValue.of(beside, strong=True)
+            else:
+                return None
+            return write(self._first.db, {key: copy}).get(key)
 
     def discard(self) -> None:
         """Forget the parts."""
