@@ -5,7 +5,7 @@ diagnose.py     fetches the nodes' history, and has it judged
 replicas.py     the copies of one key, on every side of a split
 tables.py       the tables and items of DynamoDB clients
 ports.py        whether the ports for Redis, memcached and DynamoDB clients can be reached
-modes.py        the scan for keys that have values of two modes
+modes.py        the scan for strong keys that have siblings
 orders.py       an order to all members, and what each one made of it
 nodefaults.py   faults inside nodes: slow disks, cut links, clocks that are wrong
 permissions.py  what the nodes let this client do

@@ -118,7 +118,7 @@ def put(
     context: Context = None,
     if_absent: Annotated[
         bool,
-        typer.Option("--if-absent", help="Only if the key has no value (exact in mode strong)."),
+        typer.Option("--if-absent", help="Only if the key has no value. Makes the key strong."),
     ] = False,
     if_match: IfMatch = None,
     siblings: Annotated[
@@ -206,7 +206,7 @@ def delete(
 ) -> None:
     """Delete keys.
 
-    Without --context, this deletes every version that R replicas hold. It says whether it found a
+    Without --context, this needs a majority of the key's replicas, or --mode eventual. It says whether it found a
     value, and exits with 0 either way. A key is never a pattern.
     """
     mode, w = key_mode(mode), count(w, "w")

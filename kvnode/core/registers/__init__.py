@@ -4,6 +4,7 @@ consensus among its owners (CASPaxos).
 intake.py       lets a request in, or refuses it before it leaves a trace
 proposer.py     coordinates an operation. Read its header first
 proposal.py     what a round proposes for a write
+absorbing.py    what a round builds on if the key has versions, and the history of what it writes
 choice.py       whether a write was made already. Why each is made once
 writeids.py     the list of its latest writes that a register keeps for that
 nextversion.py  gives each new version its ids

@@ -13,7 +13,7 @@ ballots.py     fresh ballots for proposers
 promises.py    the promises that are in memory only, and the durable ceiling above them
 unsynced.py    asserts that no vote leaves before it is durable
 registerlog.py which registers have changed lately, so that a list of other keys is read once
-modes.py       whether a key has mode `strong` or `eventual`, by what is held of it
+modes.py       what this node holds of a key on both sides: its register, and the versions beside it
 room.py        which copies a node with a full disk still takes
 sizes.py       the size limit of a put, after that limit was lowered
 pagedkeys.py   which keys have large collections, as a hint

@@ -3,6 +3,7 @@ message, no time.
 
     versions.py    dotted version vectors: mint, merge, prune. Read this first: all else rests on it
     echoes.py      a write that was sent twice reads as one
+    views.py       what a key holds that has both a register and versions
     clock.py       the hybrid logical clock that dates versions
     hashtree.py    the Merkle tree over all that a node holds
     leafsets.py    sets of its leaves, and their short hashes, for backups
