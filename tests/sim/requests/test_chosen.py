@@ -3,7 +3,8 @@
 import pytest
 
 from kvnode.core.values.consensus import Register, decode_register, encode_register
-from kvnode.protocol.types import Ballot, Version, encode_record
+from kvnode.protocol.context import join
+from kvnode.protocol.types import ALL, Ballot, Version, decode_record, encode_record
 from kvnode.sim.world.world import World
 from tests.harness.sim.guarding import down
 
@@ -47,3 +48,28 @@ def test_a_scan_of_one_copy_needs_no_majority():
     world.crash("n2")
     world.crash("n3")
     assert [row.key for row in world.wait(world.scan("n1", r=1)).result.rows] == [b"k"]
+
+
+@pytest.mark.parametrize("asked", ["n1", "n2"])
+@pytest.mark.parametrize("kind", ["absent", "eventual", "strong", "siblings"])
+def test_what_a_scan_shows_stays_when_the_only_acceptor_of_a_proposal_dies(kind, asked):
+    """A watch of a prefix reads by scans. The proposal has absorbed the value of an eventual key."""
+    world = World(seed=1)
+    if kind in ("strong", "siblings"):
+        redis(world, "n1", b"SET", b"k", b"old")
+    if kind in ("eventual", "siblings"):
+        assert world.wait(world.put("k", "put", "n1", w=ALL, siblings=True)).written
+    world.settle()
+    past = join(world.disk("n2").get(b"k").record()) if kind == "eventual" else {}
+    ballot = Ballot((world.wall_ms + 1) << 16, 7)
+    record = encode_record((Version(7, ballot.time, past, b"proposed"),))
+    register = encode_register(Register(ballot, ballot, record))
+    world.node("n2").local.outbox.keep_register(b"k", register)
+
+    rows = world.wait(world.scan(asked)).result.rows
+
+    shown = [v.value for row in rows if row.record for v in decode_record(row.record) if v.value]
+    world.crash("n2")
+    world.run(3_000)
+    assert redis(world, "n3", b"KV.SIBLINGS", b"k") == shown
+    assert (b"put" in shown) == (kind == "siblings") or shown == [b"put"]
