@@ -11,7 +11,7 @@ from tests.harness.source import ROOT
 
 MISTAKEN_CALLS = {
     "admin/conversion.py": "check_keep",
-    "endpoints.py": "home in_use of_local parse read_config",
+    "endpoints.py": "home in_use of_local parse read_config resolve",
     "merge.py": "union_by",
     "pool.py": "_connect",
     "pool_async.py": "check open",

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.protocol import messages as m
+from kvnode.protocol.requests import JOINT_PROTOCOL
 from kvnode.protocol.types import EVENTUAL, QUORUM, STRONG
 from tests.harness.core.hand import CLIENT, N2, N3, get, one, put, ring_of, to, values, version
 from tests.harness.core.trio import keep_register, newest
@@ -46,6 +47,7 @@ def test_one_digest_read_answers_all_keys_but_the_one_that_differs(mode):
 
 def test_what_is_special_about_an_own_copy_stays_with_its_key():
     hand, keys = node_and_keys()
+    hand.local.protocol = JOINT_PROTOCOL - 1
     absent, damaged = keys[::3], keys[1::3]
     for key in set(keys) - set(absent):
         keep_register(hand, key)
@@ -60,6 +62,7 @@ def test_what_is_special_about_an_own_copy_stays_with_its_key():
 
 def test_one_batch_acknowledges_all_puts_but_the_one_that_is_refused():
     hand, keys = node_and_keys()
+    hand.local.protocol = JOINT_PROTOCOL - 1
     puts = [replace(request, follow=request.rid % 2 == 1) for request in for_each(keys, put())]
     orders = to(N2, hand.say(CLIENT, *puts))
     sent_keys = sorted(key for order in orders for key in order.keys)

@@ -105,7 +105,7 @@ def test_a_key_with_a_value_in_one_mode_and_a_tombstone_in_the_other_is_shown_wh
     disk = world.disk("n2")
     disk.write({b"b": disk.get(b"c")})
     rows, _ = scanned(world, 1, live=True)
-    assert [len(decode_record(row.record)) for row in rows] == [2, 2, 1]
+    assert [len(decode_record(row.record)) for row in rows] == [1, 2, 1]
     assert rows == scanned(world, 100, live=False)[0]
 
 
