@@ -234,6 +234,17 @@ def test_a_version_that_only_the_peers_have_is_not_passed_by():
     assert strong_value(cluster.hands[N2].local, b"a")[0].value == b"41"
 
 
+def test_a_plain_set_of_a_key_that_is_eventual_only_on_the_peers_ends_its_proposal():
+    cluster = Cluster()
+    cluster.carry(N1, cluster.hands[N1].hear(CLIENT, replace(INCR, key=b"warm")))
+    cluster.replies, cluster.kinds = [], set()
+    cluster.hands[N2].keep(b"a", (OLD,))
+    cluster.mute.add(N3)
+    cluster.outcome([replace(INCR, function=b"SET", args=(b"new",), follow=True)])
+    assert {m.ProposeRegisters, m.AcceptRegisters, m.WriteBatch} <= cluster.kinds
+    assert not strong_value(cluster.hands[N2].local, b"a")
+
+
 def test_each_peer_gets_one_message_with_its_keys_and_votes_only_for_those():
     hand = proposer(ring=ring_of("n1 n2 n3 n4 n5 n6", q=64))
     keys, routes = keys_of(hand)[1:], hand.local.routes
