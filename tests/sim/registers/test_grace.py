@@ -1,11 +1,14 @@
 """What the grace of a deleted register protects, and what holds without it."""
 
 import pytest
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.registers import reaper
 from kvnode.protocol.messages import Condition, WaiveVotes, Written
+from kvnode.protocol.requests import Put
+from kvnode.protocol.types import EVENTUAL
 from kvnode.sim.world.world import World
 from tests.harness.sim.dialogue import ask, send
 from tests.harness.sim.registers import get, put
@@ -84,12 +87,16 @@ def test_a_restored_owner_beside_a_majority_does_not(early):
 
 
 def test_a_tombstone_outlasts_the_hint_of_an_older_eventual_value():
+    """One attempt at a put is kept as a hint, and another one is made in the register."""
     world = started(SHORT_GRACE, nodes=4)
     owners, stranger = world.owners("k"), world.stranger("k")
     ask(world, owners[0], "SET k strong")
     world.partition(owners, [stranger])
     world.run(4_000)
-    assert isinstance(world.wait(world.put("k", "stray", stranger, w=1)).result, Written)
+    name = world.name("k", "ann")
+    put = Put(1, b"k", b"put", 1, EVENTUAL, 2_000, author=name.author, number=name.number)
+    for via, attempt in (stranger, put), (owners[0], replace(put, rid=2, w=0, follow=True)):
+        assert isinstance(world.wait(world.clients.call(b"ann", via, attempt)).result, Written)
     world.run(1_000)
     ask(world, owners[0], "DEL k")
     world.run(REAPED_MS)
