@@ -12,12 +12,12 @@ import pytest
 import redis
 from botocore.config import Config
 
-from kvctl import Client
 from kvctl.backup import merge
 from kvctl.backup.chain import open_chain
 from kvctl.backup.file import BackupSource, new_backup
 from kvctl.cli.keys.backupmerge import MergeCommand, MergeOptions
 from kvctl.cli.line.running import Ctl, Shared
+from kvctl.operate import copying
 from kvctl.testing import cluster
 from kvnode import config
 from kvnode.protocol.backup.restores import BackupEntry, BackupValue
@@ -134,16 +134,16 @@ def test_a_write_that_the_merge_cannot_see_survives_as_a_sibling(nodes, run, tmp
 def test_an_interrupted_merge_has_whole_keys_and_resumes(nodes, run, tmp_path, monkeypatch):
     values = BackupValue(b"a", 0, 0), BackupValue(b"b", 0, 0)
     path = backup_of(tmp_path / "b", [BackupEntry(b"r%d" % n, None, values) for n in range(6)])
-    kv, put_many = nodes.client(timeout=20), Client.put_many
+    kv, put = nodes.client(timeout=20), copying.put_as_given
 
     def interrupted(client, pairs, **options):
-        results = put_many(client, pairs, **options)
+        results = put(client, pairs, **options)
         if b"r2" in pairs:
             raise KeyboardInterrupt
         return results
 
     monkeypatch.setattr(merge, "BATCH_KEYS", 2)
-    monkeypatch.setattr(Client, "put_many", interrupted)
+    monkeypatch.setattr(copying, "put_as_given", interrupted)
     with pytest.raises(KeyboardInterrupt):
         merge_here(path)
     assert len(kv.get("r2").siblings) == 2
