@@ -15,8 +15,10 @@ from typing import TYPE_CHECKING
 
 from rich.console import RenderableType
 from textual.app import App
+from textual.css.query import NoMatches
 from textual.driver import Driver
 from textual.drivers.linux_driver import LinuxDriver
+from textual.worker import WorkerFailed
 
 from kvctl.console.terminal import TolerantDriver
 from kvctl.console.themes import DAY, NIGHT, SIXTEEN, saved_theme
@@ -85,6 +87,10 @@ class TerminalApp(App[None]):
         """Close the console and keep the first exception, so that the command that started it can
         report the bug without a traceback on the screen. Later exceptions follow from the first.
         """
+        if isinstance(error, WorkerFailed) and isinstance(error.error, Exception):
+            error.__cause__ = error.error  # Textual leaves the worker's traceback out
+        if self._exit and isinstance(error, NoMatches):
+            return  # a page that opens while the console closes gets no widgets
         if self.is_headless:
             super()._handle_exception(error)
         else:
