@@ -69,7 +69,7 @@ def tell(stage: Stage) -> None:
         )
         stage.kvctl("fault", "restart", victim)
         stage.claim("it is back", stage.wait("all nodes up", stage.all_up))
-        stage.kvctl("get", KEY, "--mode", "strong")
+        stage.kvctl("get", KEY, "--mode", "strong", "--explain")
         judge(stage, history, began, client)
 
 

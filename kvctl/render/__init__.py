@@ -1,6 +1,7 @@
 """Rendering: a reply becomes a view, which is data for JSON and text for people. Pure functions.
 
 keys.py       get, put, delete, scan
+sequence.py   one request as a diagram of its messages
 collections.py  hashes, lists, sets and sorted sets as JSON text
 explain.py    where a key lives and what each copy holds; `register.py` is its part for mode `strong`
 why.py        the same copies as sentences with their evidence; `dots.py` names versions for both

@@ -11,7 +11,10 @@ import os
 import shutil
 import subprocess
 import sys
+import termios
+import tty
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -21,6 +24,9 @@ from kvctl.local.warden import guarded, sweep
 
 COMMAND_S = 90
 """How long a command may take."""
+DIAGRAM_SIZE = 24, 76
+"""The rows and columns of the terminal on which `--explain` draws. A frame fits around it in 80."""
+READ_BYTES = 4_096
 
 
 class Ran(NamedTuple):
@@ -55,18 +61,45 @@ class Sandbox:
                 shutil.rmtree(self.home, ignore_errors=True)
 
     def kvctl(self, *args: str, stdin: str | None = None) -> Ran:
-        """Run a command to its end. Raises `subprocess.TimeoutExpired`."""
+        """Run a command to its end. With `--explain` its stderr is a terminal, so that it draws the
+        request. Raises `subprocess.TimeoutExpired`.
+        """
+        if "--explain" not in args:
+            return self._run(args, stdin, subprocess.PIPE)
+        screen, terminal = os.openpty()
+        tty.setraw(terminal)
+        termios.tcsetwinsize(terminal, DIAGRAM_SIZE)
+        with ThreadPoolExecutor(1) as reader:
+            shown = reader.submit(_read_screen, screen)
+            try:
+                ran = self._run(args, stdin, terminal)
+            finally:
+                os.close(terminal)
+            return ran._replace(err=shown.result())
+
+    def _run(self, args: tuple[str, ...], stdin: str | None, stderr: int) -> Ran:
         done = subprocess.run(  # noqa: S603 -- our own command
             [sys.executable, "-m", "kvctl", *args],
             env=self.env,
             input=stdin or "",
-            capture_output=True,
+            stdout=subprocess.PIPE,
+            stderr=stderr,
             encoding="utf-8",
             errors="replace",
             timeout=COMMAND_S,
             check=False,
         )
-        return Ran(done.returncode, done.stdout, done.stderr)
+        return Ran(done.returncode, done.stdout, done.stderr or "")
+
+
+def _read_screen(screen: int) -> str:
+    """All that is written to a terminal until it is closed."""
+    shown = b""
+    with suppress(OSError):  # on Linux, that is the end of a terminal
+        while data := os.read(screen, READ_BYTES):
+            shown += data
+    os.close(screen)
+    return shown.decode(errors="replace")
 
 
 @contextmanager

@@ -4,6 +4,7 @@ types.py         ids, times, versions, records: the words that every other file 
 ring.py          who owns what, and the hash that says where a key lives
 messages.py      all messages in one list: import them from here
 requests.py      between clients and nodes; `reports.py` is what a node tells about itself
+traces.py        the steps in the story of a request
 replication.py   between a coordinator and the owners of a key
 repair.py        hints, exchanges of hash trees, reaping
 consensus.py     registers, in mode `strong`

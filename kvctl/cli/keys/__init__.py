@@ -6,6 +6,7 @@ said on stderr, with the key.
     values.py        get, put, delete, exists, cp and explain
     get.py           what `get` does. It needs no typer, so that `kvctl get KEY` starts quickly
     write.py         the same for `put` and `delete`
+    stories.py       their option --explain
     largevalues.py   the output of `get` for a stream, or of a collection of more than 1 MB
     change.py        incr, ttl, expire and edit, which read a value and write it again
     convert.py       convert, which gives keys mode `strong`

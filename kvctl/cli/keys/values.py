@@ -30,6 +30,7 @@ from kvctl.cli.keys.options import (
     Via,
     W,
 )
+from kvctl.cli.keys.stories import explain_failure
 from kvctl.cli.keys.tables import show_item
 from kvctl.cli.keys.why import copies_of
 from kvctl.cli.keys.write import (
@@ -139,19 +140,24 @@ def put(
     """
     mode, w, lifetime = key_mode(mode), count(w, "w"), some_seconds(ttl)
     refuse_contradiction(context=context, if_absent=if_absent, if_match=if_match, siblings=siblings)
-    written = ctl.writer(as_).put(
-        key_bytes(key),
-        given_value(value, file),
-        w=w,
-        mode=mode,
-        context=context,
-        if_absent=if_absent,
-        if_match=if_match,
-        siblings=siblings,
-        ttl=lifetime,
-        via=via,
-        story=True,
-    )
+    try:
+        written = ctl.writer(as_).put(
+            key_bytes(key),
+            given_value(value, file),
+            w=w,
+            mode=mode,
+            context=context,
+            if_absent=if_absent,
+            if_match=if_match,
+            siblings=siblings,
+            ttl=lifetime,
+            via=via,
+            story=True,
+        )
+    except KvError as error:
+        if explain:
+            explain_failure(ctl, "put", key_bytes(key), error)
+        raise
     show_receipt(ctl, "put", written, explain, judged=if_absent or if_match is not None)
     if not (context or if_match or siblings):
         note_replaced_across_split(ctl, written)
@@ -231,9 +237,20 @@ def delete(
             return delete_prefix(ctl, prefix, w, as_, yes=yes, dry_run=dry_run)
         refuse_nodes(keys or (), yes=yes)
         return delete_all(ctl, [key_bytes(key) for key in keys or ()], w, mode, as_)
-    written = ctl.writer(as_).delete(
-        key_bytes(keys[0]), w=w, mode=mode, context=context, if_match=if_match, via=via, story=True
-    )
+    try:
+        written = ctl.writer(as_).delete(
+            key_bytes(keys[0]),
+            w=w,
+            mode=mode,
+            context=context,
+            if_match=if_match,
+            via=via,
+            story=True,
+        )
+    except KvError as error:
+        if explain:
+            explain_failure(ctl, "delete", key_bytes(keys[0]), error)
+        raise
     return show_deleted(ctl, written, explain, judged=if_match is not None)
 
 

@@ -13,6 +13,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import TYPE_CHECKING
 
+from kvctl.cli.keys.stories import explain_result
 from kvctl.cli.line.running import Ctl, key_bytes
 from kvctl.cli.line.words import Usage
 from kvctl.client.blocking import delete_as_read
@@ -53,7 +54,9 @@ def show_receipt(
 ) -> None:
     """Print who has a write, and who keeps it for whom."""
     ctl.show(written_view(name, written, best_effort=judged and not written.register))
-    ctl.heard(written.story, explain=explain)
+    ctl.heard(written.story)
+    if explain:
+        explain_result(ctl, name, written)
 
 
 def note_replaced_across_split(ctl: Ctl, written: Written) -> None:

@@ -249,15 +249,10 @@ class Ctl:
         """Print anything else on stderr."""
         print(output.lines_of(text), file=sys.stderr)
 
-    def heard(self, story: Story | None, *, explain: bool = False) -> None:
-        """Take note of how a request went, and tell it on stderr if that was asked for."""
-        if story is None:
-            return
-        self.shared.coordinator = story.coordinator
-        if explain and not self.wants_story:
-            from kvctl.render.keys import story_text
-
-            self.note(story_text(story))
+    def heard(self, story: Story | None) -> None:
+        """Take note of who has coordinated a request."""
+        if story is not None:
+            self.shared.coordinator = story.coordinator
 
     def confirm(self, what: str, *, yes: bool) -> None:
         """Ask before something is destroyed.

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kvctl.client.errors import Conflict
-from kvctl.console.model.cart import EVENTUAL, GET, QUORUM, STRONG, CartStep
+from kvctl.console.model.cart import EVENTUAL, GET, PUT, QUORUM, STRONG, CartStep
 from kvctl.console.model.view import ClusterView
 from kvctl.console.text import cells
 from kvctl.console.text.replicas import KeyDetails
@@ -18,6 +18,7 @@ from kvctl.output import show
 from kvctl.render.dots import DotNames
 from kvctl.render.explain import record_of
 from kvctl.render.register import ANSWERED, ballot_names, register_lines
+from kvctl.render.sequence import ClientOutcome, failed_outcome, sequence_diagram
 from kvctl.render.vectors import vector_of
 from kvctl.render.why import KeyHistory
 from kvnode.protocol.requests import ReplicaState, Story
@@ -115,6 +116,26 @@ def _outcome(step: CartStep) -> Line:
     if step.story is not None and step.story.repaired:
         line.append((f", repairs {','.join(map(show, step.story.repaired))}", "dim"))
     return line
+
+
+def diagram_lines(step: CartStep, width: int, height: int) -> list[Line]:
+    """A request as its messages, if its coordinator has reported them."""
+    if step.story is None or not step.story.steps:
+        return step_lines(step, width)
+    verb = GET if step.verb == GET else f"{PUT} {show(step.values[0])}"
+    request = f"{step.route.writer}: {verb}"
+    outcome = ClientOutcome("ok")
+    if step.error is not None:
+        outcome = failed_outcome(step.error)
+    elif step.verb == GET:
+        values = (
+            " | ".join(cut_middle(show(value), VALUE_CELLS) for value in step.values) or "no value"
+        )
+        outcome = (
+            ClientOutcome(f"{values} (STALE)", "bad") if step.missing else ClientOutcome(values)
+        )
+    lines = sequence_diagram(step.story, request, outcome, width, height)
+    return [(line.lanes, (line.text, line.tone)) for line in lines]
 
 
 def log_lines(steps: Sequence[CartStep], width: int, height: int) -> list[Line]:

@@ -19,7 +19,8 @@ from kvnode.core.requests.rules import overdue
 from kvnode.core.state.deadlines import NO_TIMER, Deadlines
 from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
-from kvnode.protocol import causes, events, refusals
+from kvnode.core.state.trace import story_of_refusal
+from kvnode.protocol import causes, events, refusals, traces
 from kvnode.protocol.failures import Failure
 from kvnode.protocol.messages import Failed, Get, Put, Story
 from kvnode.protocol.refusals import RECOVERING
@@ -156,9 +157,11 @@ class Ledger(Generic[Q]):
             can += local.peers.reachable(f for f in fallbacks if f != local.me)
         if can >= need:
             return False
-        out = ", ".join(p for p in owners if p in local.peers.avoided)
-        failure = causes.OWNERS_UNREACHABLE(letter=letter, need=need, nodes=out)
-        self.refuse(client, ask, failure, need=need)
+        out = [owner for owner in owners if owner in local.peers.avoided]
+        failure = causes.OWNERS_UNREACHABLE(letter=letter, need=need, nodes=", ".join(out))
+        round_name = traces.READ if letter == "r" else traces.WRITE
+        story = story_of_refusal(local, ask, round_name, need, out)
+        self.refuse(client, ask, failure, need=need, story=story)
         return True
 
     # ---- bad news --------------------------------------------------------------------------
@@ -191,12 +194,13 @@ class Ledger(Generic[Q]):
         *,
         volatile: bool = False,
         need: int = 0,
+        story: Story | None = None,
     ) -> None:
         """A request that was not begun: this try left no trace, but one before it may have."""
         self._local.counters["refused_" + failure.error.name.lower()] += 1
         tried = isinstance(ask, Put) and ask.retry
         failed = Failed.of(
-            failure, ask.rid, self._local.routes.epoch, maybe_applied=tried, need=need
+            failure, ask.rid, self._local.routes.epoch, maybe_applied=tried, need=need, story=story
         )
         self._local.outbox.reply(client, failed, volatile=volatile)
 
@@ -224,28 +228,16 @@ class Ledger(Generic[Q]):
         """Whether no more requests are taken on."""
         return len(self.quorums) >= config.PENDING_MAX
 
-    def story(self, quorum: Q) -> Story | None:
+    def story(self, quorum: Quorum) -> Story | None:
         """How a request went so far; None when nobody asked."""
-        if quorum.answers is None:
+        if quorum.trace is None:
             return None
         local = self._local
-        partition = local.routes.partition(quorum.key)
-        repaired = (
-            tuple(n or local.me for n in quorum.stale()) if isinstance(quorum, GetQuorum) else ()
-        )
-        return Story(
-            coordinator=local.me,
-            mode=quorum.mode,
-            epoch=local.routes.epoch,
-            partition=partition,
-            owners=local.routes.owners[partition],
-            answers=tuple(quorum.answers),
-            strict=quorum.mode == QUORUM,
-            took_ms=round(local.now - quorum.started, 3),
-            condition=quorum.condition if isinstance(quorum, PutQuorum) else "",
-            hinted=tuple(quorum.hinted or ()),
-            repaired=repaired,
-        )
+        repaired: tuple[NodeId, ...] = ()
+        if isinstance(quorum, GetQuorum) and quorum.then is None:
+            repaired = tuple(node or local.me for node in quorum.stale())
+        condition = quorum.condition if isinstance(quorum, PutQuorum) else ""
+        return quorum.trace.story(local, quorum.key, quorum.mode, condition, repaired)
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""

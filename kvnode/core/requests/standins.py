@@ -14,7 +14,7 @@ from kvnode.core.requests.quorum import PutQuorum
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Keeper
 from kvnode.core.values.versions import Held, merge_held
-from kvnode.protocol.messages import Hinted, KeepHint
+from kvnode.protocol.messages import KeepHint
 from kvnode.protocol.types import NodeId
 
 
@@ -105,5 +105,5 @@ class StandIns:
         self._note(quorum, owner, fallback)
 
     def _note(self, quorum: PutQuorum, owner: NodeId, holder: NodeId) -> None:
-        if quorum.answers is not None:
-            quorum.hinted = [*(quorum.hinted or ()), Hinted(owner, holder)]
+        if quorum.trace is not None:
+            quorum.trace.hint(self._local.now, owner, holder)

@@ -23,6 +23,7 @@ from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.core.values.versions import Held
+from kvnode.protocol import traces
 from kvnode.protocol.messages import ReplicaRefused, WriteReplica
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import Millis, NodeId
@@ -86,7 +87,7 @@ class WriteBack:
             need=majority(owners),
             mode=read.mode,
             started=read.started,
-            answers=read.answers,
+            trace=read.trace,
             asked=(1 << owners) - 1,
             back=read,
             held=held,
@@ -114,6 +115,9 @@ class WriteBack:
                 deadline=local.until(peer),
             )
             local.outbox.send(peer, order)
+        if quorum.trace is not None:
+            quorum.trace.begin_round(local.now, traces.WRITE_BACK, quorum.need, quorum.have)
+            quorum.trace.send(local.now, quorum.waiting)
         local.counters["write_backs"] += 1
         if quorum.enough:  # on the way to other owners what both sides have is counted here
             quorum.done = True
@@ -143,6 +147,9 @@ class WriteBack:
         if quorum is None or not quorum.count(owner):
             return self._local.ignore("replica_written")
         assert quorum.back.done, f"the read of {quorum.key!r} could be answered twice"
+        if quorum.trace is not None:
+            now, node = self._local.now, owner or self._local.me
+            quorum.trace.add(now, traces.ANSWERED, node, "written", quorum.have, quorum.need)
         if not quorum.done and quorum.enough:
             quorum.done = True
             self._reads.answer(quorum.back, quorum.held)

@@ -30,6 +30,7 @@ contention.py  the keys that transactions of several nodes use
 caches.py      which databases are caches
 sweep.py       finds the rows that are due to expire or to be reaped
 duesoon.py     the registers that are due within a minute, by key
+trace.py       the steps of a request whose client has asked for its story
 deadlines.py   the deadlines of requests
 abandoned.py   which writes may not leave any more after a stall
 events.py      what happened, for people
