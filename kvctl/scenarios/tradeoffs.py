@@ -12,6 +12,8 @@ from typing import NamedTuple
 from kvnode.sim.cases.report import CaseReport
 
 SEED, NODES, REPLICAS = 1, 5, 3
+SENT_TO_DEAD = 0.9 / NODES
+"""The share of requests that go to a node which is dead for nine of the ten seconds."""
 
 
 class Variant(NamedTuple):
@@ -61,7 +63,7 @@ class TradeoffCell(NamedTuple):
             f"seed = {SEED}\nnodes = {NODES}\nn = {REPLICAS}\nseconds = 10\n\n"
             f"[workload]\n{self.setting.toml}\n"
             "rate = 100\nclients = 50\nkeys = 20\ngets = 50\nputs = 50\ndeletes = 0\nscans = 0\n"
-            f'timeout = "1s"\n{fault}'
+            f'via = "random"\ntimeout = "1s"\n{fault}'
         )
 
 
@@ -137,6 +139,10 @@ def claims(results: Mapping[str, Measured]) -> dict[str, bool]:
             for mode in strict
             for condition in CONDITIONS
         ),
+        "When all is calm, they take about the same time, because both wait for a majority of owners.": (
+            0.8 < of("strong", "calm").get_ms / of("quorum", "calm").get_ms < 1.25
+            and 0.8 < of("strong", "calm").put_ms / of("quorum", "calm").put_ms < 1.25
+        ),
         "They pay for a split with errors: over 30% of their requests fail, and under 10% with R=2 W=2.": (
             all(of(mode, "split").failed_share > 0.3 for mode in strict)
             and of("r2w2", "split").failed_share < 0.1
@@ -144,8 +150,8 @@ def claims(results: Mapping[str, Measured]) -> dict[str, bool]:
         "W=3 fails in a split too, because one side has only two nodes.": (
             of("r1w3", "split").failed_share > 0.1
         ),
-        "One dead node stops no setting. Under 5% fail, as a few requests are still sent to that node.": all(
-            of(setting.name, "dead").failed_share < 0.05 for setting in SETTINGS
+        "One dead node stops no setting. In each, about 18% fail: the requests that go to that node.": all(
+            abs(of(setting.name, "dead").failed_share - SENT_TO_DEAD) < 0.02 for setting in SETTINGS
         ),
         "No setting loses an acknowledged write.": all(cell.passed for cell in results.values()),
     }

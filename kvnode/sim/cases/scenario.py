@@ -46,6 +46,7 @@ from kvnode.sim.cases.case import (
     ANY_NODE,
     INSIDE,
     KINDS,
+    RANDOM_NODE,
     RESHAPES,
     SHARES,
     Case,
@@ -267,10 +268,10 @@ def _problem(s: Scenario) -> str:
     parts = (load.gets, load.puts, load.deletes, load.scans)
     if min(parts) < 0 or not sum(parts):
         return "workload.gets, puts, deletes and scans are weights: none may be negative, and one must be above 0"
-    if load.via not in (ANY_NODE, AN_OWNER):
-        return f'workload.via must be "any" or "owner", not "{load.via}"'
+    if load.via not in (ANY_NODE, RANDOM_NODE, AN_OWNER):
+        return f'workload.via must be "any", "random" or "owner", not "{load.via}"'
     sided = s.expect.each_side_acked_percent_min or s.expect.minority_acked_max is not None
-    if sided and load.via != ANY_NODE:
+    if sided and load.via == AN_OWNER:
         return 'expectations of sides need workload.via = "any", or clients avoid the partition'
     if sided and {fault.kind for fault in s.fault} <= set(KINDS) - {"partition"}:
         return "expectations of sides need a partition"

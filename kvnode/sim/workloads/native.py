@@ -20,7 +20,7 @@ from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.types import ALL, DEFAULT, MODES, STRONG, NodeId, Record
 from kvnode.sim.cases import calm, variations
 from kvnode.sim.cases.breaker import LOST_PREFIX
-from kvnode.sim.cases.case import NATIVE, Case, Kind, Load, PlannedOp, plan
+from kvnode.sim.cases.case import NATIVE, RANDOM_NODE, Case, Kind, Load, PlannedOp, plan
 from kvnode.sim.cases.registers import judge_registers, shown
 from kvnode.sim.cases.report import CaseReport
 from kvnode.sim.cases.reshaping import Watch
@@ -101,13 +101,15 @@ class Clients(ClosedLoop):
         return call
 
     def _node(self, op: PlannedOp) -> str:
-        """The node for an operation, mostly one that is up; empty if the library chooses it."""
+        """The node for an operation; empty if the library chooses it."""
         if self._case.routes(op):
             return ""
         ground = self._ground
         via, names = op.via, ground.names
         name = names[via % len(names)]
-        return name if ground.serves(name) else names[via // 64 % len(names)]
+        if self._case.load.via == RANDOM_NODE or ground.serves(name):
+            return name
+        return names[via // 64 % len(names)]
 
     def _told(self, op: PlannedOp, call: Call) -> None:
         told = call.result

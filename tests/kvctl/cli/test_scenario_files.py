@@ -107,6 +107,11 @@ def test_on_slow_links_r_and_w_of_one_read_stale_values_and_two_do_not() -> None
     assert min(one.requests, two.requests) > 990 and 2 * one.get_ms < two.get_ms
 
 
+def test_random_clients_lose_the_requests_that_they_send_to_a_dead_node() -> None:
+    """One of five nodes is dead for nine tenths of the time."""
+    assert measure("tradeoffs-r1w1-dead").failed_share == pytest.approx(0.9 / 5, abs=0.02)
+
+
 def test_results_that_do_not_show_a_sentence_fail_its_claim() -> None:
     for result in (Measured(100, 0, 50, 0, 1, 1, True), Measured(100, 50, 50, 5, 1, 1, False)):
         results = dict.fromkeys(CELLS, result)
