@@ -18,6 +18,7 @@ periods.py        the time that a page shows, and the nodes' history of it
 screens           the pages
 widgets           what pages are made of
 text              what pages show, as lines of text
+pictures          frames as SVG, and a story as a web page
 model             what is known of the cluster
 actions.py        kvctl commands run from the console
 keyactions.py     what the data browser does to a key or a field
