@@ -11,8 +11,9 @@ GROUPS = {
     "Data": {
         "get": "keys.values", "put": "keys.values", "delete": "keys.values",
         "exists": "keys.values", "scan": "keys.scan", "incr": "keys.change", "ttl": "keys.change",
-        "expire": "keys.change", "edit": "keys.change", "cp": "keys.values", "watch": "keys.scan",
-        "convert": "keys.convert", "tables": "keys.tables", "backup": "keys.backup",
+        "expire": "keys.change", "edit": "keys.change", "cp": "keys.values", "watch": "keys.watch",
+        "lock": "keys.lock", "convert": "keys.convert",
+        "tables": "keys.tables", "backup": "keys.backup",
         "export": "keys.transfer", "import": "keys.transfer", "salvage": "keys.salvage",
         "shell": "programs.shell",
     },

@@ -10,7 +10,9 @@ said on stderr, with the key.
     largevalues.py   the output of `get` for a stream, or of a collection of more than 1 MB
     change.py        incr, ttl, expire and edit, which read a value and write it again
     convert.py       convert, which gives keys mode `strong`
-    scan.py          scan and watch
+    scan.py          scan
+    watch.py         watch
+    lock.py          lock; `kvctl/local/guarded.py` runs its command
     why.py           why
     tables.py        tables, and the option --table
     backup.py        backup create, verify and restore

@@ -1,4 +1,4 @@
-"""`kvctl scan` and `kvctl watch`: what is there, and how it changes.
+"""`kvctl scan`: what is there.
 
 Promises: keys are listed in byte order. On a terminal a scan stops after a hundred keys and says how
 to go on; a row never takes more than a line. Never: cuts what goes into a pipe or a file.
@@ -8,18 +8,16 @@ from __future__ import annotations
 
 import shutil
 import sys
-import time
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from kvctl.cli.keys.options import KeyMode, Prefix
+from kvctl.cli.keys.options import Prefix
 from kvctl.cli.line.command import Ctl, command, key_bytes
-from kvctl.cli.line.words import Usage, key_mode, seconds
-from kvctl.client.blocking import Client, next_changes, scan_keys
-from kvctl.client.errors import Indeterminate, NoEndpoint, Overloaded, Unavailable
+from kvctl.cli.line.words import Usage
+from kvctl.client.blocking import Client, scan_keys
 from kvctl.effects import Db, Reads
 from kvctl.output import suggest
 
@@ -28,14 +26,11 @@ if TYPE_CHECKING:
 
 ON_A_TERMINAL = 100
 """How many keys a terminal gets unless `--limit` says otherwise."""
-PASSING = (Indeterminate, NoEndpoint, Overloaded, Unavailable)
-"""Errors that may be over a moment later."""
 
 
 def register(app: typer.Typer) -> None:
-    """Add these commands."""
+    """Add this command."""
     command(app, Reads(db=Db.OBEYED))(scan)
-    command(app, Reads(terminal=lambda given: given["for_"] is None, db=Db.OBEYED))(watch)
 
 
 def scan(
@@ -144,44 +139,3 @@ def show_items(ctl: Ctl, items: Iterator[Item], *, keys_only: bool) -> None:
         table=lambda rows: scan_table(rows, fit=fit, keys_only=keys_only),
     )
     ctl.show_stream(rows)
-
-
-def watch(
-    ctl: Ctl,
-    key: Annotated[str | None, typer.Argument(metavar="[KEY]", show_default=False)] = None,
-    prefix: Annotated[
-        str | None, typer.Option(metavar="P", help="Watch every key that begins with P.")
-    ] = None,
-    every: Annotated[
-        str, typer.Option(metavar="TIME", help="Polling interval, if nodes cannot notify.")
-    ] = "500ms",
-    for_: Annotated[
-        str | None,
-        typer.Option(
-            "--for", metavar="TIME", help="How long to watch.", show_default="until Ctrl-C"
-        ),
-    ] = None,
-    mode: KeyMode = None,
-) -> None:
-    """Print values as they change. It may skip a value that is quickly replaced."""
-    from kvctl.client.watching import KeyWatch
-    from kvctl.render.keys import change_view
-
-    if (key is None) == (prefix is None):
-        raise Usage("watch takes a KEY, or --prefix P", "kvctl watch KEY")
-    name = ctl.prefix(prefix) if prefix else key_bytes(key or "")
-    state = KeyWatch(name, prefix=key is None, every=seconds(every) or 0.001, mode=key_mode(mode))
-    end = time.monotonic() + (float("inf") if for_ is None else seconds(for_))
-    while (left := end - time.monotonic()) > 0 or not state.started:
-        absent, present = ("deleted", "put") if state.started else ("absent", "is")
-        try:
-            items = next_changes(ctl.client(), state, left)
-        except PASSING as error:
-            if not state.started:
-                raise
-            ctl.note(f"waiting: {error.message}")
-            continue
-        for item in items:
-            kind = present if item.found else absent
-            ctl.show(change_view(kind, item, time.time_ns() // 1_000_000), continued=True)
-        sys.stdout.flush()

@@ -109,6 +109,8 @@ class Ctl:
         self.shared = shared
         self._client: Client | None = None
         self._shown = False
+        self.after_dashes = 0
+        """How many words of the command line follow `--`."""
         output.DATABASE.set(shared.db or 0)
 
     @property

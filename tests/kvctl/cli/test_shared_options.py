@@ -21,6 +21,7 @@ REFUSE_DB = {
 OBEY_DB = {
     *("get", "put", "delete", "exists", "cp", "explain", "why", "scan", "watch", "incr", "ttl"),
     *("expire", "edit", "convert", "import", "export", "activity", "queues", "fault lose-writes"),
+    "lock",
     *("dashboard", "serve", "shell", "bench", "load"),
 }
 ABOUT_NODES = ("fault", "node", "cluster", "repair", "hints", "cache", "config", "autoscale")
