@@ -103,7 +103,7 @@ class Schedule:
         self._mine: list[Pair] = self._pairs()
         """The same pairs, in the order of the ring."""
         self._since: WallMillis = 0
-        """Since when they have been these pairs; 0: since the boot."""
+        """When the owners of one of its partitions changed last; 0: not since the boot."""
 
     def rows_for_clients(self) -> tuple[Handled, ...]:
         """The messages of clients, and their handlers."""
@@ -205,9 +205,14 @@ class Schedule:
         """The ring has changed. If the pairs have, too, a new round begins with those that were
         never exchanged.
         """
-        before, self._mine, self._routes = self._mine, self._pairs(), self._local.routes
-        if self._mine != before:
+        pairs = self._mine
+        epochs = dict(enumerate(self._routes.since))
+        self._mine = self._pairs()
+        self._routes = self._local.routes
+        if self._mine != pairs:
             self._round.clear()
+        # The exchanges of a partition are forgotten at each step of its move, also between the same owners.
+        if any(epochs.get(p) != self._routes.since[p] for p in self._routes.held):
             self._since = self._local.wall
 
     def _take_turn(self, now: Millis) -> None:
@@ -259,6 +264,8 @@ class Schedule:
 
     def view(self) -> RepairView:
         """How repair stands, for a report."""
+        if self._routes is not self._local.routes:
+            self._look_again()
         peers = self._local.routes.peers
         pairs = ((Partition(p), peer) for p, others in enumerate(peers) for peer in others or ())
         try:
