@@ -17,7 +17,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from kvctl.console.keymap import SCREEN_TABS
-from kvctl.console.model.view import ClusterView, fault_name
+from kvctl.console.model.view import ClusterView, fault_label
 
 WAIT_S = 1.0
 """How long kvctl may take to name what can follow. What is named later is not offered."""
@@ -95,9 +95,7 @@ def own_offers(line: Typed, view: ClusterView) -> list[Offer]:
         found = [Offer(tab.name, tab.about) for tab in SCREEN_TABS]
         found += [Offer(*own) for own in OWN_WORDS]
     elif before == ("fault", "heal"):
-        found = [
-            Offer(fault.id, f"{fault_name(fault.kind)} {fault.target}") for fault in view.faults
-        ]
+        found = [Offer(fault.id, f"{fault_label(fault)} {fault.target}") for fault in view.faults]
     elif before == ("node",) or (len(before) > 1 and before[0] in OF_NODES):
         found = [Offer(row.id, row.state) for row in view.sorted_rows]
     else:

@@ -1,11 +1,13 @@
 """The console's own traffic: a `kvctl load` in a process of its own, and its latest counts.
 
 Promises: the counts are those that the command prints; the load ends with the console, also with one
-that is killed, because nobody reads its lines then. Never: blocks the console.
+that is killed, because nobody reads its lines then. Never: blocks the console; changes
+anything outside its event loop.
 """
 
 from __future__ import annotations
 
+import asyncio
 import signal
 import subprocess
 import threading
@@ -52,7 +54,8 @@ class Traffic:
             stderr=subprocess.STDOUT,
             start_new_session=True,
         )
-        threading.Thread(target=self._read, args=(process,), name="traffic", daemon=True).start()
+        arguments = process, asyncio.get_running_loop()
+        threading.Thread(target=self._read, args=arguments, name="traffic", daemon=True).start()
 
     def stop(self) -> None:
         """End the load. Its counts stay."""
@@ -60,21 +63,32 @@ class Traffic:
         if process is not None:
             process.send_signal(signal.SIGTERM)
 
-    def _read(self, process: subprocess.Popen[bytes]) -> None:
+    def _read(self, process: subprocess.Popen[bytes], loop: asyncio.AbstractEventLoop) -> None:
+        """In a thread: hand the counts of a load to the loop, and then its end."""
         assert process.stdout is not None
         other: deque[bytes] = deque(maxlen=ERROR_LINES)
-        with process:
-            for line in process.stdout:
-                with suppress(msgspec.MsgspecError):
-                    if b'"acknowledged"' in line and self._process is process:
-                        self.counts = msgspec.json.decode(line, type=LoadCounts)
-                        continue
-                other.append(line)
-        if self._process is process:
-            outcome = Outcome(
-                process.returncode, "", b"".join(other).decode("utf-8", "replace").strip()
+        with suppress(RuntimeError):  # the loop has closed
+            with process:
+                for line in process.stdout:
+                    with suppress(msgspec.MsgspecError):
+                        if b'"acknowledged"' in line:
+                            counts = msgspec.json.decode(line, type=LoadCounts)
+                            loop.call_soon_threadsafe(self._on_counts, process, counts)
+                            continue
+                    other.append(line)
+            errors = b"".join(other).decode("utf-8", "replace").strip()
+            loop.call_soon_threadsafe(
+                self._on_end, process, Outcome(process.returncode, "", errors)
             )
-            self._process, self.problem = None, error_of(outcome) if outcome.code else ""
+
+    def _on_counts(self, process: subprocess.Popen[bytes], counts: LoadCounts) -> None:
+        if self._process is process:
+            self.counts = counts
+
+    def _on_end(self, process: subprocess.Popen[bytes], outcome: Outcome) -> None:
+        if self._process is process:
+            self._process = None
+            self.problem = error_of(outcome) if outcome.code else ""
 
     def line(self, key: str, width: int, *, idle: bool) -> Line:
         """The command and the checker's count; before the first load, an `idle` cluster names the

@@ -36,6 +36,7 @@ two of them.
 """
 LIVENESS, AWAY, BACK = "liveness", "cannot be reached", "can be reached again"
 LINKS = (AWAY, BACK)
+OPPOSITES = {UP: DOWN, DOWN: UP, AWAY: BACK, BACK: AWAY}
 STATES = {
     declared.PEER_UP: UP,
     declared.PEER_RESTARTED: UP,
@@ -129,7 +130,7 @@ def happening(event: Event) -> Happening:
     event_type, fields, state = type_of(event), event.fields, ""
     if event_type in STATES:
         about, kind, state = fields["node"], LIVENESS, STATES[event_type]
-        text = f"{about} {state}" if state in LINKS else f"{about} is {state}"
+        text = _state_text(about, state)
     elif event_type in SUMMARIES:
         about, text = fields["node"], render(SUMMARIES[event_type], fields)
     elif kind in PROCESS_KINDS:
@@ -149,6 +150,10 @@ def happening(event: Event) -> Happening:
         facts=(fact,),
         until_ms=event.wall_ms,
     )
+
+
+def _state_text(node: str, state: str) -> str:
+    return f"{node} {state}" if state in LINKS else f"{node} is {state}"
 
 
 def happenings(events: Iterable[Event]) -> list[Happening]:
@@ -171,6 +176,8 @@ def happenings(events: Iterable[Event]) -> list[Happening]:
         else:
             at = last[fact] = len(found)
             found.append(one)
+            if one.state in OPPOSITES:  # what is said after this is news again
+                last.pop(_state_text(one.about, OPPOSITES[one.state]), None)
             if one.state in (UP, DOWN):
                 turns.setdefault(one.about, []).append((one.at_ms, one.state == DOWN))
             elif type_of(event) is declared.JOIN_REQUESTED:  # its links are still being made

@@ -337,7 +337,7 @@ _ROWS = (
             unit=AmountUnit.TIME,
             most=f"{config.FAULT_DISK_MS_MAX // 1000}s",
             about="how much longer",
-            example="200ms",
+            example="1s",
         ),
         about="Slow down every disk commit of a node.",
         question="Make each commit of {0} take {1} longer.",

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from kvctl.console.model.progress import Backlog, Convergence, convergence_after
 from kvctl.console.model.repairend import repair_end
 from kvctl.console.model.troubles import troubles_of
-from kvctl.console.model.view import Point, advance
+from kvctl.console.model.view import Point, SeenTrace, advance, fault_label
 from kvctl.console.text import healing
 from kvctl.console.text.status import HINTS_LAG_MS, State, status_lines
 from kvctl.console.widgets.tones import line_width, text_of
@@ -22,10 +22,11 @@ from kvctl.facts.roots import (
     Outliers,
     RootComparison,
 )
+from kvctl.render.faults import Listed
 from kvnode.core.values.hashtree import NOTHING
 from kvnode.protocol.events import CONSOLE_NEW_CLUSTER, type_of
 from kvnode.protocol.orders import HELD_MS, REPAIR_THROTTLE
-from kvnode.protocol.reports import HintsFor, RootHash
+from kvnode.protocol.reports import ExchangeTrace, HintsFor, RootHash, StagedView
 from tests.harness.kvctl.pilot import CALM, DRAINING, KILLED, view_of
 from tests.harness.kvctl.reports import report
 from tests.harness.kvctl.samples import RING, look, seen
@@ -376,3 +377,32 @@ def test_the_header_may_lack_the_hints_of_a_write_in_the_playground_until_a_poll
         figures = status_lines(state, view, view.at_ms + ago_ms, 120)[1]
         marked.append("+?" in "".join(map(text_of, figures)))
     assert marked == [True, False] and bool(view.point.hints) == (at == DRAINING)
+
+
+@pytest.mark.parametrize("height", [2, 3, 6])
+def test_a_repair_that_no_poll_saw_coming_is_red_for_a_while(height):
+    view = view_of(CALM)
+    trace = ExchangeTrace("n1", "n2", 1, 0, 1.0, b"", (), (), 49, 3, 3, 500)
+
+    def red_marks(age_ms):
+        traces = (SeenTrace(trace, 1_000, view.at_ms - age_ms),)
+        lines = healing.merkle_lines(replace(view, traces=traces), 48, height, ())
+        return [text for text, tone in lines[0] if tone == "bad"]
+
+    view = replace(view, sample=replace(view.sample, partition_states=EQUAL * view.ring.q))
+    assert red_marks(5_000) == ["◆"]
+    assert red_marks(healing.FOUND_MS) == []
+
+
+@pytest.mark.parametrize(("age_ms", "is_shown"), [(500, False), (4_000, True)])
+def test_a_staged_change_is_on_the_overview(age_ms, is_shown):
+    staged = (StagedView("leave", "n3", age_ms),)
+    view = seen(look(report("n1", staged=staged), report("n2"), report("n3")))
+    notes = [each for each in troubles_of(view, view.at_ms) if each.key == "staged"]
+    assert ["leave n3" in note.why for note in notes] == [True] * is_shown
+
+
+def test_one_cut_link_is_not_called_a_network_partition():
+    link = Listed(id="x", target="n1|n2", kind="partition", since=0, expires=1, state="", nodes=())
+    assert fault_label(link) == "cut link"
+    assert fault_label(replace(link, target="n1|n2,n3")) == "network partition"

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 import socket
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import pytest
 
@@ -16,6 +17,7 @@ from kvctl.console.model.sampler import Poller, Sampler
 from kvctl.console.model.troubles import availability_of
 from kvctl.console.model.view import ClusterView, advance
 from kvctl.local.cluster import load
+from kvnode.protocol import events
 from kvnode.protocol.ring import Ring
 from tests.conftest import Kvctl, eventually
 from tests.harness.clocks import Stopwatch
@@ -165,3 +167,28 @@ def test_without_any_node_it_goes_on_looking_and_finds_them_when_they_come(kvctl
         assert eventually(lambda: got[-1][0].asked == "n1")
     finally:
         sampler.stop()
+
+
+def test_a_dead_owner_gets_no_hints_and_its_events_outlive_it(local: Kvctl) -> None:
+    """A console that opens after a restart has the events that `kvctl events` has."""
+
+    def faults_of_n2() -> int:
+        rows = local("events", "-o", "jsonl", "--kind", "fault").out.splitlines()
+        return sum(json.loads(row)["node"] == "n2" for row in rows)
+
+    assert local("fault", "delay", "n2", "1ms").code == local("fault", "heal", "--all").code == 0
+    before = faults_of_n2()
+    assert before and local("fault", "stop", "n2", "--yes").code == 0
+    assert local("put", "hinted", "v").code == 0
+    assert eventually(lambda: local("hints", "deliver", "n2").code == 6)
+    assert local("fault", "heal", "--all").code == local("wait", "converged").code == 0
+    assert local("hints", "deliver", "n2").code == 0
+    assert faults_of_n2() == before
+
+    def has_fault() -> bool:
+        with closing(Poller(load("local").addresses)) as poller:
+            found = [event for event in poller.poll()[0].events if event.node == "n2"]
+        assert len(set(found)) == len(found)
+        return events.FAULT_STARTED in map(events.type_of, found)
+
+    assert eventually(has_fault)

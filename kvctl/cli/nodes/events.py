@@ -39,9 +39,7 @@ def events(
     follow: Annotated[
         bool, typer.Option("--follow", "-f", "--watch", help="Show new events until Ctrl-C.")
     ] = False,
-    since: Annotated[
-        str | None, typer.Option(metavar="TIME", help="The last 5m, 1h, ..., also across restarts.")
-    ] = None,
+    since: Annotated[str | None, typer.Option(metavar="TIME", help="The last 5m, 1h, ...")] = None,
     node: Annotated[
         str | None, typer.Option("--node", metavar="NODE,...", help="About or from these nodes.")
     ] = None,
@@ -69,20 +67,20 @@ def events(
         kinds=_list(kind),
         level=level,
     )
-    found = [event for event in _all(ctl) if wanted.wants(event)]
-    if back is not None:
-        found = _with_stored(ctl, found, wanted)
+    recent = _all(ctl)
+    since_ms = wanted.since_ms or min((event.wall_ms for event in recent), default=0)
+    found = _with_stored(ctl, [event for event in recent if wanted.wants(event)], wanted, since_ms)
     if not follow:
         return ctl.show(events_view(found, limit, ctl.form))
     return _follow(ctl, found, wanted, seconds(every), limit)
 
 
-def _with_stored(ctl: Ctl, found: list[Event], wanted: Filter) -> list[Event]:
+def _with_stored(ctl: Ctl, found: list[Event], wanted: Filter, since_ms: int) -> list[Event]:
     """Add the events that only the nodes' history has, as those from before a restart."""
     from kvctl.facts.happenings import identity
     from kvnode.config import HISTORY_STEPS_S
 
-    history = ctl.client().admin.history(wanted.since_ms, step_s=HISTORY_STEPS_S[-1])
+    history = ctl.client().admin.history(since_ms, step_s=HISTORY_STEPS_S[-1])
     stored = [event for node in history.nodes.values() for event in node.events]
     known = set(map(identity, stored))
     events = [*filter(wanted.wants, stored), *(e for e in found if identity(e) not in known)]

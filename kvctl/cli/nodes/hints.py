@@ -54,6 +54,8 @@ def deliver(
 
     _member(ctl.look(), owner)
     result = _ask(ctl, lambda rid, _: DeliverHints(rid, owner), _holders(ctl, owner))
+    if result.total:
+        result = _without_stuck(result, ctl.look(), owner)
     ctl.show(obeyed_view("hints.deliver", result, "hints", owner=owner or None))
     _judge(result, "the delivery")
 
@@ -134,6 +136,24 @@ def _member(cluster: ClusterReport, owner: str) -> None:
         raise NoSuchObject(
             f"the cluster has no node {owner}, and no hints for it are kept", "kvctl hints ls"
         )
+
+
+def _without_stuck(result: Obeyed, cluster: ClusterReport, owner: str) -> Obeyed:
+    """A member that cannot reach the owner of its hints has taken the order, but delivers nothing."""
+    from kvctl.client.errors import Unavailable
+    from kvctl.facts.health import held
+    from kvctl.operate.orders import Obeyed
+    from kvctl.output import natural_list
+
+    stuck = [h for h in held(cluster) if owner in ("", h.hints.owner) and not h.hints.reachable]
+    done, failed = dict(result.done), dict(result.failed)
+    for holder in result.done:
+        if owners := [h.hints.owner for h in stuck if h.holder == holder]:
+            del done[holder]
+            failed[holder] = Unavailable(
+                f"it cannot reach {natural_list(owners)}, and keeps the hints"
+            )
+    return Obeyed(done, failed)
 
 
 def _holders(ctl: Ctl, owner: str) -> list[str]:

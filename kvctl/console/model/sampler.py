@@ -25,11 +25,12 @@ from kvctl.client.call import Call
 from kvctl.client.errors import KvError
 from kvctl.console.model.diagnoser import Diagnoser
 from kvctl.console.model.sample import GONE, HELD, RUNS, NodeProcess, Sample, nonsense
+from kvctl.facts.happenings import identity
 from kvctl.facts.roots import RootComparison
 from kvctl.facts.rules import OK, Finding
 from kvctl.operate.modes import check_modes
 from kvctl.target import Target
-from kvnode.config import DIFFERENCES_TOLD
+from kvnode.config import DIFFERENCES_TOLD, HISTORY_STEPS_S
 from kvnode.protocol import requests as m
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.ring import Ring
@@ -52,6 +53,8 @@ DIRECT_S = 0.5
 OWN_MS = 50
 """How long those wait for the others: only their own reports are needed."""
 EVENTS_S = 0.3
+EARLIER_MS, EARLIER_S = 2 * 3_600_000, 0.6
+"""How far back the events from before a node's last start are fetched, and how long that may take."""
 LATE_EVENT_MS = 2_000
 """An event that is dated further behind its report comes from a clock that has jumped."""
 TRACES_A_SAMPLE = 4
@@ -79,6 +82,24 @@ def _without_roots(report: NodeReport) -> NodeReport:
     """A report as it is without a request for roots, which would fill a recording."""
     differences = report.differences[:DIFFERENCES_TOLD]
     return msgspec.structs.replace(report, roots=(), differences=differences)
+
+
+def _before_start(client: Client, reports: Sequence[NodeReport]) -> list[m.Event]:
+    """The events that these nodes have only in their history. Audit records outlive a restart anyway."""
+    started = {str(report.id): report.wall_ms - report.uptime_ms for report in reports}
+    since_ms = min(report.wall_ms for report in reports) - EARLIER_MS
+    try:
+        history = client.admin.history(
+            since_ms, step_s=HISTORY_STEPS_S[-1], nodes=started, timeout=EARLIER_S
+        )
+    except KvError:
+        return []
+    return [
+        event
+        for node, stored in history.nodes.items()
+        for event in stored.events
+        if event.wall_ms < started[node] and event.kind != "audit"
+    ]
 
 
 class Poller:
@@ -289,8 +310,9 @@ class Poller:
         events from 1 again.
         """
         after = {}
+        strangers = [report for node, report in reports.items() if node not in self._told]
         for node, report in reports.items():
-            boot, number = self._told.get(node, (report.boot, 0))
+            boot, number = self._told.setdefault(node, (report.boot, 0))
             after[node] = number if boot == report.boot else 0
         outcomes = client.admin.ask_each(
             lambda rid, node: m.Events(rid, after[node], traces=True), after, EVENTS_S
@@ -305,6 +327,9 @@ class Poller:
                 traces += [trace for trace in outcome.traces if trace.node == node]
                 last = max((e.number for e in events), default=after[node])
                 self._told[node] = (reports[node].boot, last)
+        if strangers:
+            known = set(map(identity, found))
+            found += [e for e in _before_start(client, strangers) if identity(e) not in known]
         traces.sort(key=lambda trace: trace.ended_ms)
         repairs = [trace for trace in traces if trace.keys_repaired][-TRACES_A_SAMPLE:]
         return tuple(found), tuple(repairs or traces[-1:])

@@ -252,6 +252,12 @@ def fault_name(kind: str, *, brief: bool = False) -> str:
     return "net split" if brief else "network partition"
 
 
+def fault_label(fault: Listed) -> str:
+    """The kind of this fault, for people. Between two single nodes, a partition is one link."""
+    is_link = fault.kind == "partition" and "," not in fault.target
+    return "cut link" if is_link else fault_name(fault.kind)
+
+
 def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView:
     """Make the view after one more sample. `ring` is the sample's ring, or None to keep the last
     one.

@@ -157,7 +157,10 @@ class OrderForm(Dialog["Action | None"]):
     def _read(self) -> None:
         """Take over what the fields hold, and show those that the chosen kind needs."""
         draft = self._draft
-        draft.kind = self.query_one(f"#{KIND}", Choice).value
+        kind = self.query_one(f"#{KIND}", Choice).value
+        if kind != draft.kind:
+            draft.kind = kind
+            self._suggest_values()
         self.query_one("#kind-about", Static).update(Content(self._kinds[draft.kind].about))
         needed = {asked.name: asked for asked in self._asked}
         for name in draft.values:
@@ -168,6 +171,14 @@ class OrderForm(Dialog["Action | None"]):
         for asked in needed.values():
             self._note(asked, asked.about)
         self._look()
+
+    def _suggest_values(self) -> None:
+        """Give the fields that have another kind's suggestion that of the chosen kind."""
+        suggested = {(a.name, a.value) for kind in self._kinds.values() for a in kind.asked}
+        for asked in self._asked:
+            control = self.query_one(f"#field-{asked.name}")
+            if isinstance(control, Field) and (asked.name, control.value) in suggested:
+                control.value = asked.value
 
     def _note(self, asked: Asked, text: str, *, wrong: bool = False) -> None:
         """Say something beside a field."""
