@@ -15,4 +15,4 @@ def test_a_terminal_gets_the_diagram_and_a_pipe_the_answers(three):
     assert refused.exit == 7 and "reply: ERROR Conflict" in refused.err
     assert terminal.kvctl("get", "drawn", "--explain", "-o", "json").err == ""
     piped = three("get", "drawn", "--explain")
-    assert "coordinator" in piped.err and piped.err.isascii()
+    assert b"coordinator" in piped.err and piped.err.isascii()
