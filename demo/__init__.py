@@ -129,8 +129,5 @@ def run(names: list[str], *, step: bool = False) -> int:
             "On a cluster of yours: kvctl up, then kvctl dashboard (? lists the keys, q quits)."
         )
         if stage.captions:
-            stage.captions.end(
-                f"{stage.score} The cluster still runs, and the controls are yours: "
-                "? lists the keys, and q ends the demo."
-            )
+            stage.captions.end(stage.score)
     return 0 if all(claim.holds for claim in stage.claims) else 1

@@ -45,11 +45,11 @@ def timed_cues(scenario: Scenario) -> list[tuple[int, Cue]]:
 
 def _summary(verdict: Verdict) -> str:
     counts = verdict.judgement
-    outcome = "passed" if verdict.passed else "FAILED, and prints why when you quit"
+    outcome = "passed" if verdict.passed else "FAILED, and its output says why"
     return (
         f"The scenario {outcome}. Of {counts.operations:,} requests, {counts.stale_reads:,} were stale "
         f"reads, {counts.failed + counts.indeterminate:,} failed, and {counts.lost:,} acknowledged "
-        "writes are lost. The controls are yours."
+        "writes are lost."
     )
 
 

@@ -31,8 +31,10 @@ completion.py     what can follow in a typed command
 keyqueue.py       delivers keys one at a time
 terminal.py       reads the terminal, whatever it sends
 ending.py         signals, and the terminal after them
-story.py          the process of the film, a demo or a scenario
-player.py         the console that plays such a story, with captions
+story.py          the process of the film, a demo, a lab or a scenario
+player.py         the console that plays such a story, with captions; `playstates.py` has its states
+unwatched.py      that player without a terminal: it prints the story, or takes its slides
+stills.py         frames of a recording, for `kvctl report`
 labconsole.py     the console with the lesson of a lab
 web.py            the console in a browser; its page is in `browser`
 """

@@ -1,4 +1,4 @@
-"""The film, a demo or a scenario, in a process of its own, while the console shows its cluster.
+"""The film, a demo, a lab or a scenario, in a process of its own, while the console shows its cluster.
 
 Promises: all its output is kept, for the time after the console. Never: leaves the story's cluster
 running.
@@ -19,6 +19,7 @@ from pathlib import Path
 
 from kvctl.client.errors import KvError
 from kvctl.scenarios.cues import cue_in
+from kvctl.scenarios.sandbox import SAFE_PATH
 
 START_S = 90.0
 LOOK_S = 0.1
@@ -28,17 +29,20 @@ END_S = 30.0
 class Story:
     """The process of a story, and its output."""
 
-    def __init__(self, *words: str) -> None:
-        """`words` are those of the kvctl command that tells the story."""
+    def __init__(self, *words: str, columns: int = 0) -> None:
+        """`words` are those of the kvctl command that tells the story. `columns` is the width of its
+        output, if not that of the terminal.
+        """
         self.directory = Path(tempfile.mkdtemp(prefix="kvctl-tour-"))
         self.home = self.directory / "home"
         self.home.mkdir()
         self._log = self.directory / "said"
         env = os.environ | {
             "KVCTL_DEMO_HOME": str(self.home),
-            "COLUMNS": str(min(100, shutil.get_terminal_size((100, 0)).columns)),
+            "COLUMNS": str(columns or min(100, shutil.get_terminal_size((100, 0)).columns)),
             "PYTHONUNBUFFERED": "1",
             "PYTHONIOENCODING": "utf-8",
+            **SAFE_PATH,
         }
         with self._log.open("wb") as log:
             self._process = subprocess.Popen(  # noqa: S603 -- our own command
@@ -62,7 +66,7 @@ class Story:
         while not (path.exists() and self._log.stat().st_size):
             if self._process.poll() is not None or time.monotonic() > deadline:
                 raise KvError(
-                    f"the demo did not start:\n{self._log.read_text(errors='replace')[-500:]}"
+                    f"the temporary cluster did not start:\n{self._log.read_text(errors='replace')[-500:]}"
                 )
             time.sleep(LOOK_S)
         return [
@@ -81,7 +85,7 @@ class Story:
             raw = log.read()
         whole = raw[: raw.rfind(b"\n") + 1]
         self._read += len(whole)
-        for line in whole.decode("utf-8", "replace").splitlines():
+        for line in whole.decode("utf-8", "replace").split("\n"):
             if line.strip():
                 yield line.rstrip()
 
@@ -98,7 +102,7 @@ class Story:
 
     def transcript(self) -> list[str]:
         """All lines that the story has printed, without its cues."""
-        lines = self._log.read_text("utf-8", "replace").splitlines()
+        lines = self._log.read_bytes().decode("utf-8", "replace").removesuffix("\n").split("\n")
         return [line for line in lines if cue_in(line) is None]
 
     def close(self) -> None:

@@ -1,7 +1,7 @@
 """Labs: lessons that are predicted and then tried on a real cluster. `kvctl learn` runs them.
 
 A name without a slash or `.toml` means a lab of this folder.
-docs/internals/labs.md describes the format.
+docs/lessons.md describes the format.
 
 lab.py        the file: its tables, and what may be wrong with them. Read this first
 script.py     the lines, conditions and texts in it
@@ -21,7 +21,7 @@ from kvctl.labs.script import CommandCheck, LabError
 from kvctl.output import escape
 from kvnode.config.tomlfile import TomlError, nearest, read_text
 
-__all__ = ["COURSE", "Lab", "load"]
+__all__ = ["COURSE", "Lab", "built_in_text", "load"]
 
 HERE = Path(__file__).parent
 COURSE = (
@@ -31,22 +31,27 @@ COURSE = (
 """The labs that come with kvctl, in the order in which they build on each other."""
 
 
+def built_in_text(name: str) -> str:
+    """The file of a lab that comes with kvctl. Raises `NoSuchObject`."""
+    if name not in COURSE:
+        raise NoSuchObject(
+            f"there is no lab {name!r}: {nearest(name, COURSE)}", "kvctl learn --list"
+        )
+    return read_text(HERE / f"{name}.toml")
+
+
 def load(name: str, check: CommandCheck | None = None) -> Lab:
     """Read a lab, by its file or its name. Raises `NoSuchObject` or `Invalid`.
 
     `check` says what is wrong with the words of a kvctl command.
     """
     is_file = "/" in name or name.lower().endswith(".toml")
-    if not is_file and name not in COURSE:
-        raise NoSuchObject(
-            f"there is no lab {name!r}: {nearest(name, COURSE)}", "kvctl learn --list"
-        )
-    path = Path(name) if is_file else HERE / f"{name}.toml"
-    if not path.exists():
+    path = Path(name)
+    if is_file and not path.exists():
         raise NoSuchObject(f"there is no file {name!r}", "kvctl learn --list")
-    if not path.is_file():
+    if is_file and not path.is_file():
         raise Invalid(f"{name} is not a regular file: name a TOML file")
     try:
-        return parse(read_text(path), check)
+        return parse(read_text(path) if is_file else built_in_text(name), check)
     except (TomlError, LabError) as error:
         raise Invalid(f"{name}: {escape(str(error))}") from error

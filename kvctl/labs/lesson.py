@@ -78,6 +78,8 @@ class LessonState(Struct, frozen=True, kw_only=True):
     """That command in full."""
     screen: str = ""
     prediction: int | None = None
+    outcome: int | None = None
+    """The choice that has come true."""
     secret: bool = False
     """Whether the lab is doing something that the learner is to find out later."""
     conceal: bool = False
@@ -125,6 +127,7 @@ class Lesson:
         self._title, self._step, self._screen = "", 0, ""
         self._notes: list[Note] = []
         self._prediction: int | None = None
+        self._outcome: int | None = None
         self._secret = self._conceal = False
         self.score = Score()
 
@@ -149,6 +152,7 @@ class Lesson:
     def _begin(self, title: str) -> None:
         self._title, self._step, self._notes = title, self._step + 1, []
         self._last, self._prediction, self._screen = None, None, ""
+        self._outcome = None
         self._secret = self._conceal = False
 
     def _run_step(self, step: LabStep) -> None:
@@ -304,7 +308,7 @@ class Lesson:
             return self._problem(
                 f"None of the answers fits what happened. The first one needs that {unmet[0]}."
             )
-        happened = unmet.index("")
+        happened = self._outcome = unmet.index("")
         if self._prediction is None:
             self._note("result", f"It was {offered[happened]}")
         elif self._prediction == happened:
@@ -364,6 +368,7 @@ class Lesson:
                 words=words,
                 screen=self._screen,
                 prediction=self._prediction,
+                outcome=self._outcome,
                 secret=self._secret,
                 conceal=self._conceal,
             )

@@ -48,7 +48,7 @@ def guarded(root: Path) -> Iterator[None]:
 
     A forked child that leaves the block ends nothing.
     """
-    command = [sys.executable, "-m", "kvctl.local.warden", str(root)]
+    command = [sys.executable, "-P", "-m", "kvctl.local.warden", str(root)]
     warden = subprocess.Popen(  # noqa: S603 -- our own command line
         command,
         stdin=subprocess.PIPE,

@@ -1,4 +1,4 @@
-"""What a story and the console that plays it say to each other. The film, a demo and a scenario are stories.
+"""What a story (the film, a demo, a lab or a scenario) and the console that plays it say to each other.
 
 The story prints a cue as one line, and waits for a reply on its stdin. It does nothing meanwhile, and only
 the story ends its faults. So a console that holds back its reply pauses the story and the faults. It
@@ -14,7 +14,8 @@ from msgspec import Struct
 
 from kvnode.config.tomlfile import nearest
 
-MARK = "cue: "
+MARK = "\x02cue: "
+"""A cue can run an action of the console. No file can forge one, because a story prints no controls."""
 WATCHED, UNWATCHED = "watched", "unwatched"
 """The replies. If nobody watches, the story slows nothing down."""
 PAUSED, RESUMED = "paused", "resumed"
@@ -40,6 +41,14 @@ class Cue(Struct, frozen=True, kw_only=True):
     claim: str = ""
     """What has just been checked."""
     holds: bool = True
+    choices: tuple[str, ...] = ()
+    """The possible answers, if the caption is a question."""
+    answer: int | None = None
+    """Which choice of the last question has come true. The claim has its text."""
+    waiting: str = ""
+    """For what the story waits now."""
+    conceal: bool = False
+    """Whether the screens leave out injected faults and the findings of the diagnosis."""
     command: str = ""
     """The command that has led to it."""
     output: tuple[tuple[str, str], ...] = ()
@@ -62,12 +71,16 @@ class Cue(Struct, frozen=True, kw_only=True):
 
     def is_news_after(self, earlier: Cue) -> bool:
         """Whether it has something to read that the earlier cue had not."""
-        return self.caption != earlier.caption or self.claim not in ("", earlier.claim)
+        return (
+            self.caption != earlier.caption
+            or self.claim not in ("", earlier.claim)
+            or self.choices not in ((), earlier.choices)
+        )
 
     @property
     def reading_s(self) -> float:
         """The least time for which the claim stands, or else the caption."""
-        text = self.claim or self.caption
+        text = self.claim or " ".join((self.caption, *self.choices))
         return LOOK_S + len(text) / READ_CELLS_PER_S if text else 0.0
 
     @property

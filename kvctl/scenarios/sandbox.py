@@ -22,6 +22,8 @@ from typing import Any, NamedTuple
 from kvctl.client.endpoints import NoHome, home
 from kvctl.local.warden import guarded, sweep
 
+SAFE_PATH = {"PYTHONSAFEPATH": "1"}
+"""Else `python -m` imports from the working directory, where someone else's lesson may bring modules."""
 COMMAND_S = 90
 """How long a command may take."""
 DIAGRAM_SIZE = 24, 76
@@ -48,7 +50,7 @@ class Sandbox:
     def __init__(self, home: Path) -> None:
         self.home = home
         self.env = {name: text for name, text in os.environ.items() if name[:6] != "KVCTL_"}
-        self.env |= {"KVCTL_HOME": str(home), "KVCTL_OUTPUT": "table"}
+        self.env |= {"KVCTL_HOME": str(home), "KVCTL_OUTPUT": "table"} | SAFE_PATH
 
     @contextmanager
     def guarded(self) -> Iterator[None]:
@@ -109,9 +111,12 @@ def inside(temporary: Path) -> Iterator[None]:
         with suppress(OSError, NoHome):
             shutil.copy(home() / file, temporary)
     outside = {name: os.environ.pop(name) for name in [*os.environ] if name.startswith("KVCTL_")}
-    os.environ["KVCTL_HOME"] = str(temporary)
+    added = {"KVCTL_HOME": str(temporary)} | SAFE_PATH
+    outside |= {name: os.environ[name] for name in added if name in os.environ}
+    os.environ.update(added)
     try:
         yield
     finally:
-        del os.environ["KVCTL_HOME"]
+        for name in added:
+            del os.environ[name]
         os.environ.update(outside)

@@ -12,7 +12,7 @@ from kvctl.scenarios.cues import OUTPUT, PAUSED, RESUMED, Cue
 from tests.harness.kvctl.pilot import CALM, Noted, Still, awaited, screen_text, typed, view_of
 
 FIRST = Cue(scene="1/5 Replicas", caption="A key [b]", screen="ring", seconds=2)
-LAST = Cue(scene="The end", caption="The controls are yours", last=True)
+LAST = Cue(scene="The end", caption="All claims held.", last=True)
 
 
 class Script:

@@ -41,6 +41,20 @@ at = "3s"
 text = "[b]n2[/b] is dead; $(reboot) stays text"
 screen = "key k1"
 """
+LAB = f"""
+about = "A read"
+nodes = 3
+[[step]]
+title = "Read"
+setup = ["kvctl put k new -w all"]
+say = "{" ".join(f"word{number}." for number in range(60))}"
+ask = "What is k?"
+do = ["kvctl get k"]
+choice = [
+  {{ text = "old", when = "{{out}} == old", then = "As expected." }},
+  {{ text = "new", when = "{{out}} == new" }},
+]
+"""
 
 pytestmark = pytest.mark.timeout(STORY_S + 60)
 
@@ -107,6 +121,21 @@ def test_a_scenario_plays_with_its_captions(tmp_path: Path) -> None:
     screen = next(frame for cue, frame in played.frames if "is dead" in cue.caption)
     assert "[b]n2[/b] is dead; $(reboot) stays text" in screen and "Key k1" in screen
     assert "The scenario passed" in played.frames[-1][1] and "3 up" in played.frames[-1][1]
+
+
+def test_a_lab_plays_like_a_demo(tmp_path: Path) -> None:
+    """At 80x24 a long text is shown whole, in parts. The setup stays unseen."""
+    (file := tmp_path / "mine.toml").write_text(LAB)
+    played = play("learn", str(file), "--dashboard")
+    assert played.code == 1, played.transcript
+    assert not played.problems, "\n".join(played.problems)
+    screens = "\n".join(frame for _, frame in played.frames)
+    assert all(f"word{number}." in screens for number in range(60))
+    assert "$ kvctl get k" in screens and "put k" not in screens
+    question = next(frame for cue, frame in played.frames if cue.choices)
+    assert "a) old" in question and "b) new" in question
+    claims = [(cue.answer, cue.holds) for cue, _ in played.frames if cue.claim]
+    assert claims == [(1, True), (None, False)]  # the file expects a)
 
 
 def processes_in(folder: Path) -> list[psutil.Process]:

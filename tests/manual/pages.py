@@ -75,7 +75,7 @@ def pages(pattern: str) -> list[str]:
 
 def user_pages() -> list[str]:
     """The pages whose examples run on this machine."""
-    found = ["README.md", *pages("docs/*.md"), "docs/internals/labs.md"]
+    found = ["README.md", *pages("docs/*.md")]
     return [page for page in found if page not in ON_HOSTS]
 
 

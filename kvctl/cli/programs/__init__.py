@@ -7,6 +7,7 @@ cluster can do.
     dashboard.py     the console in this terminal; `serve.py` shows it in a browser
     report.py        a recording of the console, as a page
     tradeoffs.py     `kvctl demo tradeoffs`
+    playing.py       plays a demo, a lab or a scenario in the console, or saves it as a page
     demo.py          stories that are told on a cluster of their own
     learn.py         labs: predict, try, and be told why
     scenario.py      faults and load from a file, with a verdict

@@ -19,7 +19,8 @@ import typer
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.parser import parse_line
 from kvctl.cli.line.words import Usage
-from kvctl.cli.programs.dashboard import NoMouse
+from kvctl.cli.programs.dashboard import NoMouse, need_terminal
+from kvctl.cli.programs.playing import Html, play, refuse_beside_html, save
 from kvctl.client.errors import KvError
 from kvctl.effects import Reads
 from kvctl.output import suggest
@@ -29,12 +30,14 @@ if TYPE_CHECKING:
     from kvctl.labs import Lab
     from kvctl.labs.lesson import Score
 
+UNATTENDED = "check", "auto", "show", "html"
+
 
 def register(app: typer.Typer) -> None:
     """Add this command."""
     effect = Reads(
         host=itemgetter("lab"),
-        terminal=lambda given: given["lab"] and not (given["check"] or given["auto"]),
+        terminal=lambda given: given["lab"] and not any(given[flag] for flag in UNATTENDED),
     )
     command(app, effect)(learn)
 
@@ -55,21 +58,41 @@ def learn(
             "--auto", help="Run without questions. Exits with 1 on an unexpected outcome."
         ),
     ] = False,
+    show: Annotated[
+        bool, typer.Option("--show", help="Print the file of a built-in lab, to copy and change.")
+    ] = False,
+    dashboard: Annotated[
+        bool, typer.Option("--dashboard", help="Play it like a demo: with captions, by itself.")
+    ] = False,
+    step: Annotated[
+        bool, typer.Option("--step", help="Play it like a demo, and wait for enter at each step.")
+    ] = False,
+    html: Html = None,
     no_mouse: NoMouse = False,
 ) -> None:
     """List or run the interactive labs.
 
     In a lab you predict what a cluster will do, and then try it on a temporary cluster.
+    To write your own, begin with: kvctl learn clocks --show > mine.toml
     """
     from kvctl import labs
 
-    if lab is None and (check or auto):
-        raise Usage("--check and --auto need a lab", "kvctl learn --check FILE.toml")
+    plays = dashboard or step
+    refuse_beside_html(html, dashboard=dashboard, step=step, plain=plain, auto=auto, show=show)
+    refuse_beside_html(html, check=check, list=list_them)
+    if lab is None and (check or auto or show or plays or html):
+        raise Usage("this needs a lab: name a built-in one, or a file", "kvctl learn --list")
+    if plays and (plain or auto or show):
+        raise Usage("--dashboard and --step cannot be used with --plain, --auto or --show")
     if lab is None or list_them:
         return show_labs(ctl, labs.COURSE)
+    if show:
+        return show_file(ctl, lab)
     loaded = checked_lab(ctl, lab)
     if check:
         return show_labs(ctl, [lab])
+    if plays or html:
+        raise typer.Exit(as_story(ctl, loaded, lab, html, step=step, mouse=not no_mouse))
     later = labs.COURSE[labs.COURSE.index(lab) + 1 :] if lab in labs.COURSE else ()
     after = suggest("Next: kvctl learn {}" + " --plain" * plain, later[0]) if later else ""
     terminal = sys.stdin.isatty() and sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
@@ -108,6 +131,32 @@ def show_labs(ctl: Ctl, names: Sequence[str]) -> None:
     )
     table = Table(("NAME", "MINUTES", "LAB"), rows, frozenset({"MINUTES"}), below=(hint,))
     ctl.show(View("learn", {"labs": lines}, table, lines))
+
+
+def show_file(ctl: Ctl, name: str) -> None:
+    """Print the file of a built-in lab."""
+    from kvctl.labs import built_in_text
+    from kvctl.output import Table, View
+
+    text = built_in_text(name)
+    if ctl.form in ("json", "jsonl"):
+        ctl.show(View("learn-show", {"name": name, "text": text}, Table((), ())))
+    else:
+        print(text, end="")
+
+
+def as_story(ctl: Ctl, lab: Lab, name: str, html: Path | None, *, step: bool, mouse: bool) -> int:
+    """Open the player, which runs this command again as its story. Returns the exit code."""
+    from kvctl_demo.lab import tell
+    from kvctl_demo.stage import HOME
+
+    if HOME in os.environ:
+        return int(tell(lab, parse_line, os.environ[HOME]))
+    words = ("learn", "--dashboard", "--", name)
+    if html:
+        return save(ctl, lab.about, words, html)
+    need_terminal()
+    return play("lab", words, step=step, mouse=mouse)
 
 
 def line_problem(words: Sequence[str]) -> str:

@@ -41,14 +41,16 @@ def report(
 ) -> None:
     """Turn a console recording into an HTML page."""
     from kvctl.console.model.recording import Recording
+    from kvctl.console.stills import frames_at
     from kvctl.console.text.report import html_of
     from kvctl.console.text.summary import summarise
 
     out = html if html is not None else file.with_name(file.name + ".html")
     if out.exists() and not force:
         raise Refused(f"{out} exists", "--force, or --html OTHER")
-    found = summarise(Recording(file))
-    page = html_of(found)
+    recording = Recording(file)
+    found = summarise(recording)
+    page = html_of(found, frames_at(recording, [at_ms for at_ms, _ in found.moments()]))
     with replacing(out, keep_access=False) as written:
         written.write(page.encode())
     if found.notice:

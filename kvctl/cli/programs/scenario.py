@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 from operator import itemgetter
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -16,6 +17,7 @@ from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import would
 from kvctl.cli.line.words import Usage
 from kvctl.cli.programs.dashboard import NoMouse, need_terminal
+from kvctl.cli.programs.playing import Html, play, refuse_beside_html, save
 from kvctl.effects import Destroys, Reads
 
 if TYPE_CHECKING:
@@ -34,6 +36,7 @@ def register(app: typer.Typer) -> None:
     effect = Destroys(
         question="Run the scenario {0} on this cluster, with its load and its faults.",
         reports=True,
+        host=lambda given: given["html"] or "/" in given["file"] or given["file"].endswith(".toml"),
         terminal=itemgetter("dashboard"),
     )
     command(scenario, effect, "run")(run)
@@ -111,6 +114,7 @@ def run(
             "--dashboard", help="Play it in the console with its captions, on temporary real nodes."
         ),
     ] = False,
+    html: Html = None,
     no_mouse: NoMouse = False,
 ) -> None:
     """Run a scenario. Exits with 0 if it passes, and with 1 if it fails.
@@ -119,9 +123,11 @@ def run(
     """
     from kvctl.scenarios.running import outline, run_in_sim, run_on_cluster
 
-    if dashboard and (name is not None or on == "sim"):
+    refuse_beside_html(html, dashboard=dashboard)
+    if (dashboard or html) and (name is not None or on == "sim"):
         flag = "--on sim" if name is None else "--name"
-        raise Usage(f"--dashboard plays on temporary real nodes, so it cannot be used with {flag}")
+        player = "--html" if html else "--dashboard"
+        raise Usage(f"{player} plays on temporary real nodes, so it cannot be used with {flag}")
     if on is None:
         on = "sim"
     if on not in PLACES:
@@ -132,8 +138,8 @@ def run(
         raise Usage("--name is for --on cluster: a simulated cluster has no name")
     if dry_run:
         return _would(ctl, file, seed, name)
-    if dashboard:
-        raise typer.Exit(_play(ctl, file, seed, mouse=not no_mouse))
+    if dashboard or html:
+        raise typer.Exit(_play(ctl, file, seed, html, mouse=not no_mouse))
     if on == "sim":
         verdict = run_in_sim(file, seed)
     elif name is None:
@@ -153,20 +159,22 @@ def _report(ctl: Ctl, verdict: Verdict) -> None:
         ctl.note(verdict.explain())
 
 
-def _play(ctl: Ctl, file: str, seed: int | None, *, mouse: bool) -> int:
+def _play(ctl: Ctl, file: str, seed: int | None, html: Path | None, *, mouse: bool) -> int:
     """Open the console, which runs this command again as its story. Returns the exit code."""
     from kvctl_demo import scenario
     from kvctl_demo.stage import HOME
 
-    from kvctl.cli.programs.demo import play
+    from kvctl.scenarios import load
     from kvctl.scenarios.running import live_seed
 
     if HOME in os.environ:
         return int(scenario.play(file, seed, lambda verdict: _report(ctl, verdict)))
     seed = live_seed(file, seed)
+    words = ("scenario", "run", "--dashboard", "--seed", str(seed), "-o", ctl.form, "--", file)
+    if html:
+        return save(ctl, load(file).about, words, html)
     need_terminal()
-    flags = ("--dashboard", "--seed", str(seed), "-o", ctl.form)
-    return play("scenario", ("scenario", "run", *flags, "--", file), mouse=mouse)
+    return play("scenario", words, mouse=mouse)
 
 
 def _run_on(ctl: Ctl, file: str, seed: int | None, name: str, *, yes: bool) -> Verdict:

@@ -2,4 +2,5 @@
 
 svg.py      the one way in which frames are drawn. Read this first
 camera.py   takes frames of a running console
+slides.py   a played story as one web page, made of `page.html` and `page.js`
 """

@@ -33,6 +33,8 @@ BLOCKS = {"▀": (0, 8), **{char: (14 - 2 * i, 2 + 2 * i) for i, char in enumera
 BARS = {char: 1 + i for i, char in enumerate("▏▎▍▌▋▊▉")}
 """Character -> its width."""
 DOTS = ((0, 0), (0, 1), (0, 2), (1, 0), (1, 1), (1, 2), (0, 3), (1, 3))
+STROKES = {"LIGHT": [(0, 1)], "SINGLE": [(0, 1)], "HEAVY": [(0, 2)], "DOUBLE": [(-1, 1), (2, 1)]}
+"""The weight of a line -> the shift and the width of each of its strokes."""
 ARMS = {"UP": "U", "DOWN": "D", "LEFT": "L", "RIGHT": "R", "VERTICAL": "UD", "HORIZONTAL": "LR"}
 
 
@@ -67,18 +69,17 @@ def glyphs_of(row: Iterable[Segment]) -> GlyphRow:
     return tuple(glyphs)
 
 
-def _arms_of(char: str) -> dict[str, int]:
-    """The arms of a box-drawing character with their widths, from its name. Empty for others."""
+def _arms_of(char: str) -> dict[str, str]:
+    """The arms of a box-drawing character with their weights, from its name. Empty for others."""
     name = unicodedata.name(char, "") if len(char) == 1 else ""
-    if not name.startswith("BOX DRAWINGS") or any(
-        w in name for w in ("DASH", "DIAGONAL", "DOUBLE")
-    ):
+    if not name.startswith("BOX DRAWINGS") or "DASH" in name or "DIAGONAL" in name:
         return {}
-    arms, width = {}, 1
+    arms: dict[str, str] = {}
+    weight = "LIGHT"
     for part in name.split(" AND "):
         words = part.split()
-        width = 2 if "HEAVY" in words else 1 if "LIGHT" in words else width
-        arms |= {arm: width for word in words for arm in ARMS.get(word, "")}
+        weight = next((word for word in words if word in STROKES), weight)
+        arms |= {arm: weight for word in words for arm in ARMS.get(word, "")}
     return arms
 
 
@@ -100,9 +101,11 @@ def _shape(char: str, x: int, count: int) -> str:
     elif len(char) == 1 and "\u2800" <= char <= "\u28ff":
         dots = [dot for bit, dot in enumerate(DOTS) if ord(char) >> bit & 1]
         boxes += [(1 + 4 * column, 1 + 4 * row, 2, 2) for column, row in dots]
-    for arm, w in _arms_of(char).items():
-        arms = {"U": (3, 0, w, 8), "D": (3, 7, w, 9), "L": (0, 7, 4, w), "R": (3, 7, 5, w)}
-        boxes.append(arms[arm])
+    for arm, weight in _arms_of(char).items():
+        for shift, w in STROKES[weight]:
+            vertical = {"U": (3 + shift, 0, w, 8), "D": (3 + shift, 7, w, 9)}
+            horizontal = {"L": (0, 7 + shift, 4, w), "R": (3, 7 + shift, 5, w)}
+            boxes.append((vertical | horizontal)[arm])
     return "".join(_box(at + left, *rest) for at in places for left, *rest in boxes)
 
 

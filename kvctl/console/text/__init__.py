@@ -21,5 +21,6 @@ summary.py    a whole recording in figures
 values.py     a value as JSON, text, a table or hex
 elements.py   the rows of a large collection
 replicas.py   the replicas of a key side by side
-report.py     the same as an HTML file
+captions.py   what the player says about a shot
+report.py     a summary as an HTML file
 """

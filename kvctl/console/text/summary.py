@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from kvctl.console.model.recording import Recording
 from kvctl.console.model.troubles import availability_of
-from kvctl.console.model.view import ClusterView, Point, Window, advance
+from kvctl.console.model.view import ClusterView, Point, Window, advance, fault_name
 from kvctl.facts.happenings import identity
 from kvctl.facts.health import DOWN
 from kvctl.output import Object, utc
@@ -22,6 +22,8 @@ from kvnode.protocol.requests import Event
 GAP_MS_MAX = 5_000
 """A longer gap between two samples counts as time without data."""
 EVENTS_MAX = 500
+MOMENTS_MAX = 8
+BEFORE_END_MS = 1_500
 NOISE = ("heard", "avoided")
 
 
@@ -66,6 +68,19 @@ class Summary(Struct, kw_only=True):
         for span in self.spans:
             found[span.word] = found.get(span.word, 0) + span.until_ms - span.since_ms
         return found
+
+    def moments(self) -> list[tuple[int, str]]:
+        """The times that are worth a picture, each with its reason: late in the longest faults
+        and changes of availability, when their effect is largest, and the end.
+        """
+        periods = [
+            (w.since_ms, w.until_ms or self.until_ms, f"{fault_name(w.kind)} {w.target}")
+            for w in self.windows
+        ]
+        periods += [(s.since_ms, s.until_ms, s.word) for s in self.spans[1:-1]]
+        longest = sorted(periods, key=lambda period: period[0] - period[1])[:MOMENTS_MAX]
+        reasons = {max(since, until - BEFORE_END_MS): why for since, until, why in longest}
+        return sorted((reasons | {self.until_ms: "the end of the recording"}).items())
 
     def json(self) -> Object:
         """Return the summary for programs."""

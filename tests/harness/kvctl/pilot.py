@@ -34,6 +34,7 @@ CLOCKS = (
     "kvctl.console.acting.monotonic",
     "kvctl.console.viewing.monotonic",
     "kvctl.console.player.monotonic",
+    "kvctl.console.unwatched.monotonic",
     "textual._time.get_time",
     "textual.message_pump.time",
     "textual.widget.monotonic",

@@ -8,7 +8,7 @@ from contextlib import closing
 from time import monotonic
 from typing import NamedTuple
 
-from kvctl.cli.programs.demo import story_console
+from kvctl.cli.programs.playing import story_console
 from kvctl.console.player import PlayerConsole
 from kvctl.console.story import Story
 from kvctl.scenarios.cues import Cue
@@ -52,17 +52,17 @@ class Watched(PlayerConsole):
     async def _linger(self, seconds: float) -> None:
         await super()._linger(seconds if self.reads else min(seconds, 0.1))
 
-    async def _shoot(self, cue: Cue) -> None:
-        await super()._shoot(cue)
+    async def shoot(self, cue: Cue) -> None:
+        await super().shoot(cue)
         if not cue.leads:
             await self._note_frame(cue)
         if self.pause_at and re.search(self.pause_at, cue.claim or cue.caption):
             self.pause_at = ""
             await self._sit_out_pause()
 
-    async def _show_at_once(self, cue: Cue) -> None:
+    async def show_at_once(self, cue: Cue) -> None:
         is_new = cue.is_news_after(self.cue)
-        await super()._show_at_once(cue)
+        await super().show_at_once(cue)
         if is_new:
             await self._note_frame(cue)
 
@@ -78,7 +78,7 @@ class Watched(PlayerConsole):
     async def _sit_out_pause(self) -> None:
         typed(self, "space")
         await asyncio.sleep(self.pause_s / 3)
-        assert self.is_paused
+        assert self.play_state.holds_picture
         before = await self.asker.ask(_keys_held)
         await asyncio.sleep(self.pause_s * 2 / 3)
         self.new_keys_in_pause = await self.asker.ask(_keys_held) - before

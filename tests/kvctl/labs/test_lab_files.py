@@ -74,6 +74,9 @@ MISTAKES = [
     ("kill {first}", "kill {owner k 1}", "step 2, do: a fact with arguments cannot be used in a"),
     ("put k v", "edit k", "cannot run this `kvctl edit`"),
     ("put k v", "put k --file notes.txt", "it opens files"),
+    ("put k v", "scenario run notes.toml", "it opens files"),
+    ("put k v", "scenario run bridge --html notes.txt", "it opens files"),
+    ("put k v", "demo --html notes.txt", "it opens files"),
     ("put k v", "put k v --connect=127.0.0.1:1", "stays on its own cluster"),
     ("kill {first}", "kill n1 --name other", "is named `local`"),
     ("kvctl put k v", "fill k 1000000 v", "with a count of 1..100000"),
@@ -153,7 +156,7 @@ def test_the_shipped_labs_are_listed_and_packaged(capsys: pytest.CaptureFixture[
 
 def test_the_manual_has_every_lab_and_fact_and_an_example_that_reads(tmp_path: Path) -> None:
     """A teacher can copy it."""
-    manual = (ROOT / "docs/labs.md").read_text() + (ROOT / "docs/internals/labs.md").read_text()
+    manual = (ROOT / "docs/labs.md").read_text() + (ROOT / "docs/lessons.md").read_text()
     assert [name for name in labs.COURSE if f"`{name}`" not in manual] == []
     assert [name for name in FACTS if not re.search(rf"`\{{{name}[ }}]", manual)] == []
     (tmp_path / "a.toml").write_text(manual.split("```toml\n")[1].partition("```")[0])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.console.player import caption_lines
+from kvctl.console.text.captions import caption_lines
 from kvctl.console.widgets.tones import line_width, text_of
 from kvctl.output import aligned, cells
 from kvctl.scenarios.cues import Cue
