@@ -26,7 +26,9 @@ said on stderr, with the key.
     tablemove.py     both with --table; `itemfiles.py` has the files of a DynamoDB export
     exportfile.py    what an export holds, and its file with header and trailer
     exportline.py    the fields of one key in an export, or in any file that is imported
-    importfile.py    tells the form of a file, and reads JSON; `importtable.py` reads CSV and TSV
+    importfile.py    tells the form of a file, and checks it; `importtable.py` reads CSV and TSV
+    importjson.py    what the JSON of an import means; `jsondocument.py` reads it piece by piece
+    importoptions.py --key, --value, --columns, --prefix, --ttl and --mode
     importing.py     gathers the lines of an import into batches
     importparts.py   joins the lines of a large collection
     options.py       the arguments and options that several of these have
