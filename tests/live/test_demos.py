@@ -20,7 +20,7 @@ from tests.harness.kvctl.tmux import Tmux
 
 STORY_S = 840
 IN_CI = ("conflict", "hints")
-NEEDS = {"lock": "redis", "dynamodb": "boto3"}
+NEEDS = {"dynamodb": "boto3"}
 FAULTS = {
     "partition": "each side considers",
     "lock": "the side with two of its three owners",
