@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from time import monotonic
 
+from msgspec.structs import replace
+
 from kvctl.console.pictures.camera import frame_of, painted
 from kvctl.console.pictures.slides import Slide
 from kvctl.console.pictures.svg import Frame
@@ -83,6 +85,11 @@ class SlidePlayer(UnwatchedPlayer):
 
     async def shoot(self, cue: Cue) -> None:
         self._next_frame_at = None
+        for claim, holds in cue.unshown_claims:  # they are about the step that ends now
+            await self._catch_up(".")
+            checked = replace(self.cue, claim=claim, holds=holds, leads=False)
+            await self._take_slide(checked)
+            self._next_frame_at = None
         await super().shoot(cue)
         await self._take_slide(cue)
 

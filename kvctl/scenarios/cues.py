@@ -41,6 +41,8 @@ class Cue(Struct, frozen=True, kw_only=True):
     claim: str = ""
     """What has just been checked."""
     holds: bool = True
+    unshown_claims: tuple[tuple[str, bool], ...] = ()
+    """What the film has checked since its last cue. Its console has no room for that, but a page has."""
     choices: tuple[str, ...] = ()
     """The possible answers, if the caption is a question."""
     answer: int | None = None

@@ -184,5 +184,5 @@ def test_everything_can_be_saved(line: str, kvctl: Kvctl, devtools: str, tmp_pat
 
     steps = asyncio.run(look())
     assert len(steps) > 3 and all(re.search("nodes|stale reads", screen) for _, screen in steps)
-    if line.split()[1] in STORIES and line.startswith("demo"):
+    if line.startswith("demo") and line != "demo tradeoffs":
         assert_shows_all_claims(steps, output)

@@ -171,13 +171,12 @@ def is_served() -> bool:
     return "TEXTUAL_DRIVER" in os.environ
 
 
-def need_terminal() -> None:
-    """Raise `Usage` if there is no terminal."""
+def need_terminal(
+    instead: str = "kvctl status --watch, or kvctl report FILE of a recording",
+) -> None:
+    """Raise `Usage` if there is no terminal. `instead` is the next step then."""
     if not is_served() and not (sys.stdin.isatty() and sys.stdout.isatty() and sys.stderr.isatty()):
-        raise Usage(
-            "the console needs a terminal",
-            "kvctl status --watch, or kvctl report FILE of a recording",
-        )
+        raise Usage("the console needs a terminal", instead)
 
 
 def _replayed(path: Path) -> Feed:

@@ -14,7 +14,7 @@ import typer
 
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage
-from kvctl.cli.programs.dashboard import NoMouse, need_terminal
+from kvctl.cli.programs.dashboard import NoMouse
 from kvctl.cli.programs.playing import Html, play, refuse_beside_html, save
 from kvctl.effects import Reads
 
@@ -97,7 +97,6 @@ def demo(
         title = STORIES[name].TITLE if name in STORIES else "A tour of the demos"
         raise typer.Exit(save(ctl, title, ("demo", name), html))
     if dashboard:
-        need_terminal()
         raise typer.Exit(play("demo", ("demo", name), step=step, mouse=not no_mouse))
     if step and not sys.stdin.isatty():
         raise Usage("--step waits for the enter key, so it needs a terminal of its own")

@@ -19,7 +19,7 @@ import typer
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.parser import parse_line
 from kvctl.cli.line.words import Usage
-from kvctl.cli.programs.dashboard import NoMouse, need_terminal
+from kvctl.cli.programs.dashboard import NoMouse
 from kvctl.cli.programs.playing import Html, play, refuse_beside_html, save
 from kvctl.client.errors import KvError
 from kvctl.effects import Reads
@@ -155,7 +155,6 @@ def as_story(ctl: Ctl, lab: Lab, name: str, html: Path | None, *, step: bool, mo
     words = ("learn", "--dashboard", "--", name)
     if html:
         return save(ctl, lab.about, words, html)
-    need_terminal()
     return play("lab", words, step=step, mouse=mouse)
 
 

@@ -16,7 +16,7 @@ import typer
 
 from kvctl.cli.line.command import Ctl
 from kvctl.cli.line.words import Usage
-from kvctl.cli.programs.dashboard import live_console
+from kvctl.cli.programs.dashboard import live_console, need_terminal
 from kvctl.client.errors import KvError, Refused
 
 if TYPE_CHECKING:
@@ -61,6 +61,8 @@ def play(what: str, words: Sequence[str], *, step: bool = False, mouse: bool = T
     from kvctl.console.story import Story
 
     is_film = what == "film"
+    if not is_film:
+        need_terminal("--html FILE saves it as a web page, without a terminal")
     is_seen = not is_film or (all(map(os.isatty, range(3))) and os.environ.get("TERM") != "dumb")
     print(STARTING, flush=True)
     with closing(Story(*words)) as story:

@@ -16,7 +16,7 @@ import typer
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import would
 from kvctl.cli.line.words import Usage
-from kvctl.cli.programs.dashboard import NoMouse, need_terminal
+from kvctl.cli.programs.dashboard import NoMouse
 from kvctl.cli.programs.playing import Html, play, refuse_beside_html, save
 from kvctl.effects import Destroys, Reads
 
@@ -173,7 +173,6 @@ def _play(ctl: Ctl, file: str, seed: int | None, html: Path | None, *, mouse: bo
     words = ("scenario", "run", "--dashboard", "--seed", str(seed), "-o", ctl.form, "--", file)
     if html:
         return save(ctl, load(file).about, words, html)
-    need_terminal()
     return play("scenario", words, mouse=mouse)
 
 

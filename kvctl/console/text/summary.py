@@ -24,6 +24,8 @@ GAP_MS_MAX = 5_000
 EVENTS_MAX = 500
 MOMENTS_MAX = 8
 BEFORE_END_MS = 1_500
+NEAR_MS = 3_000
+"""Moments that are so close share one picture."""
 NOISE = ("heard", "avoided")
 
 
@@ -79,8 +81,12 @@ class Summary(Struct, kw_only=True):
         ]
         periods += [(s.since_ms, s.until_ms, s.word) for s in self.spans[1:-1]]
         longest = sorted(periods, key=lambda period: period[0] - period[1])[:MOMENTS_MAX]
-        reasons = {max(since, until - BEFORE_END_MS): why for since, until, why in longest}
-        return sorted((reasons | {self.until_ms: "the end of the recording"}).items())
+        reasons = {self.until_ms: ["the end of the recording"]}
+        for since, until, reason in longest:
+            late = max(since, until - BEFORE_END_MS)
+            shared = (at for at in reasons if since <= at <= until and abs(at - late) <= NEAR_MS)
+            reasons.setdefault(next(shared, late), []).append(reason)
+        return [(at_ms, "; ".join(reasons[at_ms])) for at_ms in sorted(reasons)]
 
     def json(self) -> Object:
         """Return the summary for programs."""
