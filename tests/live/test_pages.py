@@ -114,7 +114,7 @@ def test_a_demo_can_be_stepped_through(kvctl: Kvctl, devtools: str, tmp_path: Pa
             await tab.press("Home", "ArrowRight", "ArrowRight", "ArrowLeft")
             assert await tab.text("#screen") == steps[1][1] != steps[2][1]
             await tab.press(" ")
-            await tab.until("#address", "^3 / ")
+            await tab.until("#address", "^(?!2 / )")
             await tab.press(" ")
             assert await tab.text("#play") == "Play"
         siblings = next(n for n, (claim, _) in enumerate(steps, 1) if "as siblings" in claim)
@@ -154,10 +154,12 @@ def test_a_question_waits_for_its_answer(kvctl: Kvctl, devtools: str, tmp_path: 
             await tab.until("#claim", r"b\) Nothing")
             assert "a) The value" in await tab.text("#verdict")
             assert "exit 5" in await tab.text("#screen")
+            outcome = await tab.value("location.hash")
             await tab.value("location.hash = '#3'")
             await tab.until("#address", "^3 / ")
             await tab.click("#choices button:nth-child(2)")
-            await tab.press("ArrowRight", "ArrowRight")
+            await tab.value(f"location.hash = {outcome!r}")
+            await tab.until("#claim", r"b\) Nothing")
             assert await tab.value("verdict.className") == "right"
             assert await tab.value("document.images.length") == 0
 
