@@ -168,12 +168,16 @@ class GuardedCommand:
                     self._process.returncode = os.waitstatus_to_exitcode(status)
         return signal_group(self._group, 0)
 
-    def close(self) -> None:
-        """End whatever is left. A second call does nothing."""
+    def kill(self) -> None:
+        """End whatever is left of the command."""
         if not self._is_gone:
             self._is_gone = True
             signal_group(self._group, signal.SIGKILL)
         self._process.wait()
+
+    def close(self) -> None:
+        """End the command and the watchdog."""
+        self.kill()
         self._start.close()
         self._watchdog.close()
 

@@ -76,6 +76,6 @@ def lock(
             if lease.lost:
                 ctl.note(f"{program[0]} has ended with exit code {code}, and may not have finished")
         finally:
-            guarded.close()
+            guarded.kill()
             key_lock.release()
     raise typer.Exit(code)
