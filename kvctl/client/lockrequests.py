@@ -7,6 +7,7 @@ from datetime import timedelta
 from math import inf
 from typing import NamedTuple
 
+import kvnode.protocol.context  # noqa: F401 -- or a waiter would load it during the hand-over
 from kvctl.client import requests
 from kvctl.client.errors import Invalid
 from kvctl.client.lease import Lease

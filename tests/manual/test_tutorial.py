@@ -24,6 +24,7 @@ SHOWN = {
     "redis-cli -p 8001 set visits 41": "OK",
     "redis-cli -p 8002 incr visits": "^42$",
     "kvctl get visits": "^42$",
+    "kvctl lock backup -- kvctl get backup": r'"pid":\d+',
     "kvctl why note": "sibling",
     "kvctl put note both": r"ok +acked",
     "kvctl get note": "^both$",
