@@ -11,6 +11,7 @@
                  `marks.c` talks to valgrind, and `series.py` counts hops and syncs
     model.py     gives each of those nodes a core of its own, for `scaleout.py`
     jobs.py      the workloads of `applications.py`
+    width/       features other than gets and puts, beside a peer or another checkout
     faults/      clients beside a slow, dead or distant node
     large/       benchmarks with gigabytes of data
 

@@ -113,16 +113,18 @@ def kvnode(
     source: Path | None = None,
     count: int = 3,
     joins: int = 0,
+    spare_ports: int = 0,
 ) -> Running:
     """Nodes as `kvctl up` starts them, with three copies of each key.
 
     source: another checkout. joins: how many of the nodes join one by one after the start.
+    spare_ports: for how many further nodes the next ports are free.
     """
     ctl = [sys.executable, "-m", "kvctl", "-o", "json"]
     env = os.environ | {"KVCTL_HOME": str(home)}
     if source is not None:
         env |= {"PYTHONSAFEPATH": "1", "PYTHONPATH": str(source)}
-    port = free_ports(count, in_a_row=True, beside=DOOR_PORTS)[0]
+    port = free_ports(count + spare_ports, in_a_row=True, beside=DOOR_PORTS)[0]
 
     def run(*words: str) -> dict[str, object]:
         done = subprocess.run([*ctl, *words], env=env, capture_output=True, text=True, check=True)
