@@ -121,7 +121,11 @@ SCANS_MAX = 64
 member. Further scans are refused."""
 
 SCAN_PAGE_MAX = 256
-"""Most keys in one page of a scan. One turn reads them all, and other requests wait for it."""
+"""Most keys in a member's page of a scan. One turn reads them all, and other requests wait for it."""
+
+SCAN_MERGED_MAX, SCAN_SHARE_MIN = 512, 32
+"""Most keys in the merged page of a scan that asks for `SCAN_PAGE_MAX`, however many members there are;
+and the fewest that a member is asked for as its share of them."""
 
 SCAN_ROWS_MAX, SCAN_BATCH_ROWS = 4_096, 1_024
 """Rows after which a page ends, if tombstones do not count as its keys; and how many are read at once."""

@@ -15,19 +15,32 @@ from kvnode.protocol.replication import ReplicaScanned
 from kvnode.protocol.types import NodeId
 
 Parts = Mapping[NodeId, ReplicaScanned]
+Latest = dict[bytes, tuple[RegisterRow, list[NodeId]]]
 
 
-def latest_registers(parts: Parts) -> dict[bytes, tuple[RegisterRow, list[NodeId]]]:
-    """The row with the highest ballot of each key, and the members that have sent it."""
-    latest: dict[bytes, tuple[RegisterRow, list[NodeId]]] = {}
+def latest_registers(parts: Parts, bound: bytes) -> Latest:
+    """The row with the highest ballot of each key up to a bound, and the members that have sent it."""
+    latest: Latest = {}
     for member, part in parts.items():
         for row in part.registers:
-            known, members = latest.get(row.key, (None, []))
-            if known is None or row.accepted > known.accepted:
+            known = latest.get(row.key)
+            if known is not None and row.accepted == known[0].accepted:
+                known[1].append(member)
+            elif known is None or row.accepted > known[0].accepted:
                 latest[row.key] = row, [member]
-            elif row.accepted == known.accepted:
-                members.append(member)
-    return latest
+    return {key: found for key, found in latest.items() if key <= bound} if bound else latest
+
+
+def unchosen(routes: Routes, latest: Latest) -> dict[bytes, int]:
+    """The keys whose latest rows are not known to be chosen, each with its partition."""
+    found = {}
+    for (key, (_, members)), partition in zip(
+        latest.items(), routes.partitions(list(latest)), strict=True
+    ):
+        by_all = set(members).issuperset(routes.poll(partition).members)
+        if not by_all and not is_chosen(routes, partition, members):
+            found[key] = partition
+    return found
 
 
 def is_chosen(routes: Routes, partition: int, members: list[NodeId]) -> bool:

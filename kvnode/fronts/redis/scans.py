@@ -27,8 +27,8 @@ Args = Sequence[bytes]
 
 
 def scan(args: Args, db: int) -> Request:
-    """SCAN: one page."""
-    walk = Walk(db, cursor=cursor_in(args[0]), ends_alive=True)
+    """SCAN: one page. COUNT is a hint, and a small page would cost the same rounds as a large one."""
+    walk = Walk(db, cursor=cursor_in(args[0]), most=config.SCAN_PAGE_MAX, ends_alive=True)
     rest = iter(args[1:])
     for word in rest:
         value = next(rest, None)
@@ -36,7 +36,7 @@ def scan(args: Args, db: int) -> Request:
             case b"COUNT", bytes() as text:
                 if integer(text) < 1:
                     raise Refused(SYNTAX)
-                walk = walk._replace(most=integer(text))
+                walk = walk._replace(most=max(integer(text), config.SCAN_ELEMENTS_MIN))
             case b"MATCH", bytes() as text:
                 walk = walk._replace(pattern=text)
             case b"TYPE", bytes() as text:

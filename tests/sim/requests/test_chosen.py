@@ -1,7 +1,11 @@
 """A scan believes a register only if its value is chosen."""
 
+from types import SimpleNamespace
+
 import pytest
 
+from kvctl.cli.keys.exportfile import exported
+from kvctl.client.requests import Pages
 from kvnode.core.values.consensus import Register, decode_register, encode_register
 from kvnode.protocol.context import join
 from kvnode.protocol.types import ALL, Ballot, Version, decode_record, encode_record
@@ -41,6 +45,26 @@ def test_a_key_whose_delete_was_not_chosen_is_gone_after_a_flush(missed):
         world.restart("n1")
     world.run(3_000)
     assert redis(world, "n3", b"GET", b"k") is None
+
+
+@pytest.mark.parametrize("missed", [False, True])
+def test_an_export_shows_no_delete_that_may_still_be_lost(missed):
+    """Whichever way the scan settles the key, the export agrees with every later read."""
+    world = with_unchosen_delete(missed=missed)
+    world.run(20)
+
+    def scan(prefix, thorough):
+        pages = Pages(prefix, None, None, thorough=thorough)
+        request = pages.ask(SimpleNamespace(db=0, next_rid=world.clients.next_number), 2_000)
+        return pages.take(world.ask("n3", request))
+
+    lines = [(line.item.key, line.item.value) for line in exported(SimpleNamespace(scan=scan), b"")]
+    world.crash("n2")
+    if missed:
+        world.restart("n1")
+    world.run(3_000)
+    value = redis(world, "n3", b"GET", b"k")
+    assert lines == ([] if value is None else [(b"k", value)])
 
 
 def test_a_scan_of_one_copy_needs_no_majority():
