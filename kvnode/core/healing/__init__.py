@@ -17,6 +17,7 @@ the first owner asks all others. If they hold exactly that tombstone, each erase
     leaflist.py      what that side tells of the keys in leaves that differ
     trace.py         what that side records of an exchange, for `kvctl explain` and the console
     throttle.py      how many bytes a second exchanges may send
+    catchup.py       sends chosen registers to an owner that is behind, without a round
     responder.py     the side that answers
     schedule.py      when exchanges begin, and with whom
     differing.py     which pairs of owners are known to differ, and why

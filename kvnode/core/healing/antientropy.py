@@ -23,7 +23,7 @@ Each question has a number (`step` in the messages), and only the answer to the 
 an answer that comes twice, late, or before its question must not end an exchange early.
 
 Registers are compared too, but never merged: an exchange reports each one that differs to
-`registers/repair.py`, and goes on as if it were alike.
+`catchup.py`, on the side with the later ballot, and goes on as if it were alike.
 
 Warning. "Both sides hold the same" licenses others to forget: tombstones are reaped and pasts are
 pruned because of it. So an exchange that could not take in a record must fail, never end.
@@ -40,6 +40,7 @@ import msgspec
 
 from kvnode import config
 from kvnode.core.healing.agreement import Agreement
+from kvnode.core.healing.catchup import CatchUp
 from kvnode.core.healing.exchange import PREFIX_BYTES, Exchange, Pair, Totals
 from kvnode.core.healing.leaflist import leaf_list, split_leaves
 from kvnode.core.healing.throttle import Throttle
@@ -67,6 +68,7 @@ from kvnode.protocol.messages import (
 )
 from kvnode.protocol.orders import REPAIR_THROTTLE
 from kvnode.protocol.refusals import BUSY
+from kvnode.protocol.repair import CATCH_UP_PROTOCOL
 from kvnode.protocol.types import Millis, NodeId, WallMillis
 
 SPARSE = 4
@@ -91,7 +93,7 @@ class AntiEntropy:
         hold the same now, registers too. `on_failed` is told of each exchange that was given up,
         and why. `on_busy` is told of each one that was put off, because the other side was
         exchanging the partition with another owner. `on_register` is told of each register that
-        differs between the two sides.
+        differs between the two sides, and needs a round.
         """
         self._local = local
         self._outbox = local.outbox
@@ -109,6 +111,7 @@ class AntiEntropy:
         """Request id of a record -> the exchange that waits for it. Invariant: it is in `_active`,
         and has the id in `writing`."""
         self._throttle = Throttle(local.settings.repair_bytes_per_s)
+        self.catch_up = CatchUp(local, self._throttle, on_register)
         self.finished: dict[Pair, WallMillis] = {}
         """Partition and owner -> when their last finished exchange began, by our wall clock."""
         self.agreement = Agreement(local)
@@ -292,8 +295,14 @@ class AntiEntropy:
             registers=tuple(listed.registers),
             after=exchange.after,
             until=exchange.until,
+            catches_up=self._catches_up(exchange.partition),
         )
         return self._outbox.ack(exchange.peer, ask)
+
+    def _catches_up(self, partition: int) -> bool:
+        """Whether registers of this partition may be sent and taken without a round."""
+        local = self._local
+        return local.protocol >= CATCH_UP_PROTOCOL and self.catch_up.is_settled(partition)
 
     def on_keys_compared(self, sender: NodeId, told: KeysCompared) -> None:
         """The other side says which keys differ: merge what we lack, send what it wants."""
@@ -318,12 +327,19 @@ class AntiEntropy:
                 received[row.key] = merged.blob == row.record
         exchange.registers = exchange.registers or bool(told.registers)
         if self._local.standing.votes(exchange.partition):
+            self._repair_registers(exchange, told.registers[told.offered :])
             for key in told.registers:
-                self._on_register(key)
                 exchange.tracer.differed(key, "register")
         self._ship(exchange, told.wanted, received)
         if not exchange.writing:
             self._outbox.when_durable(self._on_taken_in, exchange.rid)
+
+    def _repair_registers(self, exchange: Exchange, keys: tuple[bytes, ...]) -> None:
+        if self._catches_up(exchange.partition):
+            self.catch_up.offer((exchange.partition, exchange.peer), keys)
+        else:
+            for key in keys:
+                self._on_register(key)
 
     def _on_taken_in(self, rid: int) -> None:
         """What an exchange brought is durable here, and in our tree."""
@@ -512,6 +528,7 @@ class AntiEntropy:
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         self.agreement.check_invariants()
+        self.catch_up.check_invariants()
         if not self._active and not self._writing:
             return
         active = self._active.values()
@@ -529,6 +546,8 @@ class AntiEntropy:
     @property
     def wake_at(self) -> Millis:
         """When an exchange is given up, or may go on that the throttle held back."""
+        if self.catch_up.waiting:
+            return AT_ONCE
         if not self._active:
             return NO_TIMER
         return min(AT_ONCE if one.parked else one.due for one in self._active.values())
@@ -556,6 +575,8 @@ class AntiEntropy:
 
     def on_tick(self, now: Millis) -> None:
         """Give up what is overdue, go on with what the throttle held back."""
+        if self.catch_up.waiting:
+            self.catch_up.go_on()
         for exchange in [e for e in self._active.values() if e.parked]:
             if self._may_step(exchange):
                 exchange.parked = False

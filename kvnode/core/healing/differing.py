@@ -21,7 +21,7 @@ from kvnode.protocol.types import Millis, NodeId, WallMillis
 
 MISSED = "it missed a write"
 UNLIKE = "their roots differ"
-REGISTERS = "each register that differs is repaired by a round of its own"
+REGISTERS = "the registers that differ are being repaired"
 
 
 class PairState(Struct, gc=False):

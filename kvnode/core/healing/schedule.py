@@ -201,6 +201,12 @@ class Schedule:
         if self._queue and not self.paused and self._local.standing.known:
             self._fill()
 
+    def go_on(self) -> None:
+        """An exchange has ended. Without clients, the next one need not wait for a tick."""
+        local = self._local
+        if self._queue and local.standing.known and not (self.paused or local.budget.limited):
+            self._fill()
+
     def _look_again(self) -> None:
         """The ring has changed. If the pairs have, too, a new round begins with those that were
         never exchanged.

@@ -23,6 +23,10 @@ class Throttle:
         """So many bytes were sent."""
         self._spent += size
 
+    def give_back(self, size: int) -> None:
+        """So many of the bytes that were spent need not be sent after all."""
+        self._spent = max(0, self._spent - size)
+
     def allows(self, now: Millis) -> bool:
         """Whether more may be sent now."""
         seconds = int(now - self._second) // 1_000

@@ -55,7 +55,9 @@ class Healing:
             on_busy=lambda pair: self.rounds.on_busy(pair),
             on_register=on_register,
         )
-        self.answering = Responder(local, heal, self.exchanges.note, self.exchanges.exchanging)
+        self.answering = Responder(
+            local, heal, self.exchanges.note, self.exchanges.exchanging, self.exchanges.catch_up
+        )
         self.rounds = Schedule(
             local, self.exchanges, differing, answering=self.answering.answering, urgent=urgent
         )
@@ -74,3 +76,4 @@ class Healing:
             began = since - max(local.started, local.standing.lost_at)
             local.promises.on_alike(*pair, began, local.routes)
         self._exchanged(*pair, since)
+        self.rounds.go_on()

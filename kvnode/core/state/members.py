@@ -24,7 +24,7 @@ from kvnode.core.state.outbox import Outbox
 from kvnode.core.state.peers import Peers
 from kvnode.core.state.questions import Questions, name_of
 from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
-from kvnode.protocol.messages import Message, RegisterRead, ReplicaRead, ReplicaRefused
+from kvnode.protocol.messages import Message, RegisterRead, ReplicaRead, ReplicaRefused, Votes
 from kvnode.protocol.types import Millis, NodeId
 
 Answer = TypeVar("Answer")
@@ -105,6 +105,7 @@ class Members:
         self._rids = local.questions.asker(
             from_node(ReplicaRead, self.on_answer),
             from_node(RegisterRead, self.on_answer),
+            from_node(Votes, self.on_answer),
             from_node(ReplicaRefused, self._on_refused),
         )
         self._open: dict[int, Inquiry[Any]] = {}
@@ -138,6 +139,10 @@ class Members:
         send(node, inquiry.question(inquiry.rid, node))
         if inquiry.wait is Wait.ONE_BY_ONE:
             inquiry.look_at = local.now + local.peers.read_delay.ms if inquiry.unasked else NO_TIMER
+
+    def awaits(self, rid: int) -> bool:
+        """Whether this is the id of an open inquiry."""
+        return rid in self._open
 
     def on_answer(self, sender: NodeId, answer: Any) -> None:
         """A member has answered."""

@@ -101,11 +101,16 @@ class Leftovers:
         return bool(self._left)
 
     def on_exchanged(self, partition: int, peer: NodeId) -> None:
-        """An owner has everything that was in this leftover."""
+        """An owner has everything that was in this leftover. Without clients, go on before the next tick."""
         left = self._left.get(partition)
-        if left is not None:
-            left.exchanged.add(peer)
-            left.due = self._local.now
+        if left is None:
+            return
+        now = self._local.now
+        left.exchanged.add(peer)
+        left.due = now
+        if left.dropping < 0 and not self._local.budget.limited:
+            self._step(left, now)
+            self._exchange_next(now)
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
@@ -128,11 +133,14 @@ class Leftovers:
             self.look()
         if not self._left:
             return
+        self._exchange_next(now)
+        self._go_on()
+
+    def _exchange_next(self, now: Millis) -> None:
         asking = (left for left in self._left.values() if left.dropping < 0)
         for left in list(islice(asking, config.LEFTOVERS_ACTIVE_MAX)):
             if now >= left.due:
                 self._step(left, now)
-        self._go_on()
 
     def _go_on(self) -> None:
         dropping = [left for left in self._left.values() if left.dropping >= 0]

@@ -1,5 +1,5 @@
-"""Register repair: owners that missed writes of mode `strong` are brought to one by rounds, with
-nobody reading.
+"""Register repair: owners that missed writes of mode `strong` are brought to one, with nobody reading.
+Where no majority holds the value, that takes a round. `test_catching_up.py` has the other way.
 
 The first is the example. Words: `kvnode.sim.world.world.World`.
 """
@@ -12,6 +12,7 @@ import pytest
 
 from kvnode import config
 from kvnode.config import Settings
+from kvnode.core.healing.catchup import CatchUp
 from kvnode.core.registers.batches import RoundBatches
 from kvnode.core.registers.repair import RegisterRepair
 from kvnode.core.registers.round import Round
@@ -68,6 +69,11 @@ def miss_a_write(world: World, *keys: str) -> None:
     world.restart("n3")
 
 
+def without_catching_up(patch: pytest.MonkeyPatch) -> None:
+    """Every register that differs gets a round, as beside a member of protocol 9."""
+    patch.setattr(CatchUp, "is_settled", lambda self, partition: False)
+
+
 def half_done(world: World, key: str, value: str) -> None:
     """Only n1 accepts this; its client is told that nobody knows."""
     world.network.holds_cut = 0.0
@@ -103,9 +109,7 @@ def test_what_an_owner_that_was_out_missed_comes_to_it_at_once_not_at_its_turn()
 
 
 def test_an_owner_that_missed_a_write_accepts_it_with_nobody_reading(world: World) -> None:
-    """Down while it is written; the exchange that finds the difference runs one round for the
-    key.
-    """
+    """Down while it is written; the exchange that finds the difference has it repaired."""
     put(world, "k", "old")
     world.settle()
     miss_a_write(world, "k")
@@ -172,8 +176,11 @@ def test_a_repair_that_meets_a_floor_goes_above_it_and_not_against_it_until_its_
     assert world.now_ms - began < 10_000
 
 
-def test_repair_changes_no_version_so_that_contexts_stay_good(world: World) -> None:
+def test_repair_changes_no_version_so_that_contexts_stay_good(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The ballot is another one, the value's dot is not: compare-and-set goes on."""
+    without_catching_up(monkeypatch)
     miss_a_write(world, "k")
     seen = world.wait(
         world.get("k", "n1")
@@ -201,6 +208,7 @@ def test_many_registers_are_repaired_a_few_at_a_time(
 ) -> None:
     """Eighty differ, and two may be under way at a node."""
     monkeypatch.setattr(config, "REGISTER_REPAIRS_MAX", 2)
+    without_catching_up(monkeypatch)
     keys = [f"k{i}" for i in range(80)]
     miss_a_write(world, *keys)
     most = 0
@@ -272,6 +280,7 @@ def test_what_a_wiped_node_cannot_copy_it_gets_by_rounds(world: World) -> None:
 
 def nobody_repairs(patch: pytest.MonkeyPatch) -> None:
     """Exchanges find the difference, and nobody acts on it."""
+    without_catching_up(patch)
     patch.setattr(RegisterRepair, "want", lambda self, key: None)
 
 
