@@ -8,7 +8,7 @@ from random import Random
 import pytest
 from kvctl_demo.scenario import timed_cues
 
-from kvctl.cli.programs.tradeoffs import measure, tradeoffs_view
+from kvctl.cli.programs.tradeoffs import measure, tradeoffs_page, tradeoffs_view
 from kvctl.client.errors import Invalid
 from kvctl.scenarios import built_in_text, load
 from kvctl.scenarios.cues import SCREENS, cue_in, screen_problem
@@ -118,3 +118,4 @@ def test_results_that_do_not_show_a_sentence_fail_its_claim() -> None:
         text = tradeoffs_view(results, claims(results)).text
         assert "FAILED" in text and "checked" in text
         assert max(map(len, text.splitlines())) <= 80
+        assert tradeoffs_page(results, claims(results)).count("FAILED") == text.count("FAILED")
