@@ -13,7 +13,7 @@ from kvnode.protocol.messages import Written
 from kvnode.protocol.ring import partition_of
 from kvnode.protocol.types import Ballot
 from kvnode.sim.world.world import World
-from tests.sim.registers.test_register_repair import (
+from tests.harness.sim.differing_registers import (
     OFTEN,
     ballots,
     counter,

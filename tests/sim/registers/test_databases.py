@@ -47,8 +47,11 @@ def test_a_watched_key_stays_that_of_its_database() -> None:
 
 
 @pytest.mark.parametrize("db", [0, 7])
-def test_a_cursor_works_at_every_node_also_when_its_key_is_gone(db: int) -> None:
+def test_a_cursor_works_at_every_node_also_when_its_key_is_gone(
+    db: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """With five nodes, the one that is asked often has no copy of that key."""
+    monkeypatch.setattr("kvnode.config.SCAN_ELEMENTS_MIN", 1)
     world, select = world_of(5), f"SELECT {db}"
     keys = [b"k%02d" % n for n in range(30)]
     ask(world, "n1", "SELECT 8", "SET beyond 1", select, *(f"SET {k.decode()} 1" for k in keys))

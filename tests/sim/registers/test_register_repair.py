@@ -18,17 +18,23 @@ from kvnode.core.registers.repair import RegisterRepair
 from kvnode.core.registers.round import Round
 from kvnode.core.state.floors import raise_floor
 from kvnode.core.values.clock import COUNTER_BITS
-from kvnode.core.values.consensus import Register, decode_register, unpack_ballot
-from kvnode.protocol.messages import Condition, Error, Written
+from kvnode.core.values.consensus import unpack_ballot
+from kvnode.protocol.messages import Condition, Written
 from kvnode.protocol.ring import partition_of
 from kvnode.protocol.types import Ballot
-from kvnode.sim.world.clients import Call
 from kvnode.sim.world.world import World
 from tests.harness.cases import later, many
-from tests.harness.sim.registers import prepare_next_write
+from tests.harness.sim.differing_registers import (
+    OFTEN,
+    ballots,
+    counter,
+    get,
+    half_done,
+    kept,
+    miss_a_write,
+    put,
+)
 from tests.harness.sim.short_registers import CROWD, SPLIT, RegisterShape, run_strong
-
-OFTEN = Settings(repair_interval_ms=2_000)
 
 
 @pytest.fixture
@@ -37,54 +43,9 @@ def world() -> World:
     return World(seed=1, settings=OFTEN)
 
 
-def put(world: World, key: str, value: str | None = "v", via: str = "n1", **more: object) -> Call:
-    return world.wait(world.put(key, value, via, mode="strong", **more))  # type: ignore[arg-type]
-
-
-def get(world: World, key: str, via: str = "n1") -> Call:
-    return world.wait(world.get(key, via, mode="strong", timeout_ms=5_000))
-
-
-def kept(world: World, key: str) -> dict[str, Register]:
-    return {
-        name: decode_register(node.disk.accepted(key.encode()))
-        for name, node in world.nodes.items()
-    }
-
-
-def ballots(world: World, key: str) -> set[Ballot]:
-    return {register.accepted for register in kept(world, key).values()}
-
-
-def counter(world: World, name: str) -> int:
-    return sum(node.local.counters[name] for node in world.nodes.values())
-
-
-def miss_a_write(world: World, *keys: str) -> None:
-    """n3 is down while these are written, and comes back."""
-    world.crash("n3")
-    world.run(3_000)
-    for key in keys:
-        assert isinstance(put(world, key, "new").result, Written)
-    world.restart("n3")
-
-
 def without_catching_up(patch: pytest.MonkeyPatch) -> None:
     """Every register that differs gets a round, as beside a member of protocol 9."""
     patch.setattr(CatchUp, "is_settled", lambda self, partition: False)
-
-
-def half_done(world: World, key: str, value: str) -> None:
-    """Only n1 accepts this; its client is told that nobody knows."""
-    world.network.holds_cut = 0.0
-    world.run(20)
-    prepare_next_write(world, "n1")
-    before = counter(world, "strong_writes")
-    call = world.put(key, value, "n1", mode="strong", timeout_ms=300)
-    world.run_until(lambda: counter(world, "strong_writes") > before)
-    world.partition({"n1"}, {"n2", "n3"})
-    assert world.wait(call).failed.error == Error.INDETERMINATE
-    world.heal()
 
 
 # ---- an owner that missed something ------------------------------------------------------------

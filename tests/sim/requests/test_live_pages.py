@@ -113,6 +113,7 @@ def test_a_key_with_a_value_in_one_mode_and_a_tombstone_in_the_other_is_shown_wh
 def test_redis_commands_go_on_after_a_page_of_only_tombstones(db, monkeypatch):
     monkeypatch.setattr(config, "SCAN_ROWS_MAX", 2)
     monkeypatch.setattr(config, "SCAN_PAGE_MAX", 2)
+    monkeypatch.setattr(config, "SCAN_MERGED_MAX", 2)
     world = started(settings=Settings(allow_flush=True))
 
     def redis(line):
