@@ -80,21 +80,21 @@ groups:
           runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#nodes-cannot-reach-each-other"
 
       - alert: KvnodeLinkSlow
-        expr: kvnode_link_delay_seconds >= 0.5
+        expr: kvnode_link_slow == 1
         for: 2m
         labels:
           severity: warning
         annotations:
-          summary: "Messages of {{ $labels.peer }} take {{ $value | humanizeDuration }} to {{ $labels.instance }}"
+          summary: "The answers of {{ $labels.peer }} to {{ $labels.instance }} are late"
           runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-link-is-slow-or-loses-packets"
 
       - alert: KvnodeLinkLossy
-        expr: avg_over_time(kvnode_link_loss_ratio[2m]) > 0.1
+        expr: kvnode_link_lossy == 1
         for: 2m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the messages of {{ $labels.peer }} to {{ $labels.instance }} are lost"
+          summary: "Messages between {{ $labels.peer }} and {{ $labels.instance }} are lost"
           runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-link-is-slow-or-loses-packets"
 
       - alert: KvnodeNotReady
@@ -138,12 +138,12 @@ groups:
           runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-disk-is-slow"
 
       - alert: KvnodeDiskHangs
-        expr: kvnode_commit_wait_seconds >= 2
+        expr: kvnode_disk_slow == 1
         for: 30s
         labels:
           severity: warning
         annotations:
-          summary: "A commit has waited {{ $value | humanizeDuration }} for the disk of {{ $labels.instance }}"
+          summary: "Requests wait for the disk of {{ $labels.instance }}"
           runbook: "{{ $externalURL }}/user/docs/troubleshooting.html#a-disk-is-slow"
 
       - alert: KvnodeDiskFilling

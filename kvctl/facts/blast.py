@@ -1,6 +1,7 @@
 """The blast radius of a fault: which partitions would lose their quorum. Pure.
 
-Promises: every figure follows from the ring, from who is up, and from the faults. Never: guesses
+Promises: every figure follows from the ring, from who is up, from the faults, and from the bad links
+and disks that the nodes have measured. Never: guesses
 what is slow. Whatever may take longer than a request counts as lost.
 
 A partition has a quorum while one of its owners can talk, in both directions, to a majority of them.
@@ -13,9 +14,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
-from kvctl.facts.health import set_bits
-from kvctl.facts.quorums import Obstacles, Quorums, grouped, quorums_among
+from kvctl.facts.quorums import NO_SICKNESS, Quorums, quorums_among
+from kvctl.facts.sickness import ClusterSickness
 from kvctl.output import Object
+from kvnode.protocol.availability import ReachTable, mask_of_names, set_bits
 from kvnode.protocol.faultkinds import FAULT_KINDS, QuorumLoss
 from kvnode.protocol.faults import Fault
 from kvnode.protocol.ring import Ring
@@ -77,12 +79,17 @@ def blast(
     there: Sequence[Fault],
     new: Fault,
     unsure: Collection[str] = (),
+    sickness: ClusterSickness = NO_SICKNESS,
 ) -> Blast:
     """What this fault would change, in addition to the faults that are in force.
 
     `unsure` are the nodes that count for no quorum yet, as `health.unsure_of` finds them.
     """
-    return Blast(ring.q, reach(ring, up, there, unsure), reach(ring, up, [*there, new], unsure))
+    return Blast(
+        ring.q,
+        reach(ring, up, there, unsure, sickness),
+        reach(ring, up, [*there, new], unsure, sickness),
+    )
 
 
 def loss(
@@ -91,14 +98,19 @@ def loss(
     there: Sequence[Fault],
     nodes: Iterable[str],
     unsure: Collection[str] = (),
+    sickness: ClusterSickness = NO_SICKNESS,
 ) -> Blast:
     """What would change if these nodes were down."""
-    after = reach(ring, set(up).difference(nodes), there, unsure)
-    return Blast(ring.q, reach(ring, up, there, unsure), after)
+    after = reach(ring, set(up).difference(nodes), there, unsure, sickness)
+    return Blast(ring.q, reach(ring, up, there, unsure, sickness), after)
 
 
 def reach(
-    ring: Ring, up: Collection[str], faults: Sequence[Fault], unsure: Collection[str] = ()
+    ring: Ring,
+    up: Collection[str],
+    faults: Sequence[Fault],
+    unsure: Collection[str] = (),
+    sickness: ClusterSickness = NO_SICKNESS,
 ) -> Quorums:
     """The quorums while these nodes are up and these faults are in force."""
     names = [member.id for member in ring.members]
@@ -111,10 +123,9 @@ def reach(
         for j in working:
             if i != j and not any(_separates(fault, names[i], names[j]) for fault in cuts):
                 masks[i] |= 1 << j
-    able = {i: _side_of(i, masks) for i in working if names[i] not in unfit}
-    weak = sum(1 << i for i, name in enumerate(names) if name in unsure)
-    obstacles = Obstacles({i: ~mask for i, mask in masks.items()})
-    return quorums_among(ring, grouped(able, unsure=weak), obstacles)
+    sides = {i: _side_of(i, masks) for i in working if names[i] not in unfit}
+    table = ReachTable({i: masks[i] for i in sides}, mask_of_names(ring, unsure))
+    return quorums_among(ring, sickness.hinder(ring, table), sides)
 
 
 def _side_of(node: int, masks: Mapping[int, int]) -> int:

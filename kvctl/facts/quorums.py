@@ -6,30 +6,34 @@ here, so that they cannot disagree. Two nodes are on one side only if neither co
 down, so a dead link makes no sides. Never: counts a node that reports nothing, whose disk hangs, or
 that is still refilling its disk or casts no votes yet; nor a link that no answer crosses in time.
 
-Clients send their requests to an owner, and only an owner coordinates a write in mode `quorum`. So a
-partition has a quorum if one of its owners reaches a majority of them.
-
     who considers whom down ─► sides ──┐
-    bad links and disks (sickness.py) ─┴► whom each node reaches ─► for each partition, its best owner
+    bad links and disks (sickness.py) ─┴► a `ReachTable` ─► kvnode/protocol/availability.py
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from operator import ge
-from typing import NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from kvctl.facts.health import protocols, reached, set_bits, unsure
+from kvctl.facts.health import protocols, reached
 from kvctl.facts.sentinels import named_nodes
 from kvctl.facts.sickness import ClusterSickness, sickness_of
 from kvctl.output import Json, natural_key, show
+from kvnode.protocol.availability import (
+    PartitionState,
+    ReachTable,
+    is_abstaining,
+    mask_of,
+    set_bits,
+    takes_part,
+)
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ClusterReport
-from kvnode.protocol.ring import Ring, majority
+from kvnode.protocol.ring import Ring
 
 NO_SICKNESS = ClusterSickness()
 
@@ -188,39 +192,6 @@ class Quorums(Struct, frozen=True):
         return {"lost": self.lost, "one_failure_away": self.one_failure_away, "safe": self.safe}
 
 
-class Reach(NamedTuple):
-    """Nodes that reach the same owners, as bit masks over the members of a ring."""
-
-    nodes: int
-    reach: int
-    unsure: int = 0
-    """The members that take writes and count for no quorum."""
-    full: int = 0
-    """The members that take no new data."""
-
-
-class Obstacles(NamedTuple):
-    """What keeps requests from owners on their own side, as bit masks over the members of a ring."""
-
-    cut_off: Mapping[int, int] = {}
-    """Member -> those that it does not reach."""
-    hanging: int = 0
-    """The members that neither store nor acknowledge a write."""
-
-
-NO_OBSTACLES = Obstacles()
-
-
-class _Coordinator(NamedTuple):
-    """A node that can coordinate requests."""
-
-    side: int
-    voters: int
-    """The members that it reaches and that count for quorums."""
-    with_room: int
-    """How many members it reaches that take new data."""
-
-
 def counts_text(lost: int, one_failure_away: int, safe: int) -> str:
     """The counts of partitions by their quorum, in the words that every command uses."""
     return f"{lost} lost, {one_failure_away} one failure away, {safe} safe"
@@ -248,21 +219,21 @@ def of_cluster(cluster: ClusterReport) -> Quorums:
 
 def quorums_of(ring: Ring, reports: Sequence[NodeReport | None]) -> Quorums:
     """Find the quorums from what each node reports about the others, and has measured."""
-    able = sum(1 << i for i, r in enumerate(reports) if r and (r.writable or r.disk_full))
-    weak = sum(1 << i for i, r in enumerate(reports) if r is not None and unsure(r))
-    full = sum(1 << i for i, r in enumerate(reports) if r is not None and r.disk_full)
-    reach = reached(ring, reports)
-    groups = [group._replace(full=full) for group in grouped(reach, able, weak)]
-    sickness, cut = _within_and_between_sides(ring, reach, sickness_of(reports))
-    quorums = quorums_among(ring, groups, obstacles_of(ring, sickness))
+    answering = {place: report for place, report in enumerate(reports) if report is not None}
+    able = mask_of(place for place, report in answering.items() if takes_part(report))
+    abstaining = mask_of(place for place, report in answering.items() if is_abstaining(report))
+    full = mask_of(place for place, report in answering.items() if report.disk_full)
+    sides = reached(ring, reports)
+    table = ReachTable({place: side & able for place, side in sides.items()}, abstaining)
+    sickness, cut = _within_and_between_sides(ring, sides, sickness_of(reports))
     quorums = replace(
-        quorums,
+        quorums_among(ring, sickness.hinder(ring, table), sides, full),
         mixed=bool(protocols(reports)),
         sickness=sickness,
         cut=cut,
-        named=next(iter(named_nodes(filter(None, reports))), ""),
+        named=next(iter(named_nodes(answering.values())), ""),
     )
-    return _with_costs(ring, groups, quorums) if sickness else quorums
+    return _with_costs(ring, table, full, quorums) if sickness else quorums
 
 
 def _within_and_between_sides(
@@ -281,172 +252,89 @@ def _within_and_between_sides(
     return ClusterSickness(tuple(within), sickness.disks), ClusterSickness(tuple(between))
 
 
-def _with_costs(ring: Ring, groups: Sequence[Reach], quorums: Quorums) -> Quorums:
-    """Add what the bad links and disks cost besides quorums."""
-    lost, obstacles = frozenset(quorums.lost_partitions), obstacles_of(ring, quorums.sickness)
-    for_reads = quorums_among(ring, groups, obstacles._replace(hanging=0))
-    prompt = quorums_among(ring, groups, obstacles_of(ring, quorums.sickness, also_slow=True))
-    coordinators = _coordinators(groups, obstacles)
-    answering = {node for group in groups for node in set_bits(group.nodes)}
+def _with_costs(ring: Ring, sound: ReachTable, full: int, quorums: Quorums) -> Quorums:
+    """Add what the bad links and disks cost besides quorums. `sound` is the table without them."""
+    sickness, lost = quorums.sickness, frozenset(quorums.lost_partitions)
+    table = sickness.hinder(ring, sound)
+    answering = mask_of(sound.reach)
     named = None if quorums.split or quorums.named_hangs else _indexes(ring).get(quorums.named)
-    by_owners: defaultdict[tuple[int, ...], set[int]] = defaultdict(set)
-    for partition, owners in enumerate(ring.owners):
-        by_owners[owners].add(partition)
+    by_state: defaultdict[PartitionState, set[int]] = defaultdict(set)
+    for partition, state in enumerate(table.states(ring.owners)):
+        by_state[state].add(partition)
     without_puts: set[int] = set()
     lost_to_named: set[int] = set()
     bridged: set[int] = set()
-    for owners, partitions in by_owners.items():
-        mask, need = _mask(owners), majority(len(owners))
+    for state, partitions in by_state.items():
         # Clients turn to another node only if no owner answers.
-        asked = answering.intersection(owners) or answering
-        if all(coordinators[node].with_room < need for node in asked & coordinators.keys()):
+        asked = set_bits(answering & state.owners or answering)
+        if all(_with_room(table, node, full) < state.needed for node in asked):
             without_puts |= partitions
-        if partitions <= lost:
-            if any((each.voters & mask).bit_count() >= need for each in coordinators.values()):
+        if state.is_lost:
+            if any(table.has_majority(node, state) for node in table.reach):
                 bridged |= partitions
-        elif named in answering and not _serves(named, owners, coordinators, obstacles):
+        elif named is not None and named in sound.reach and not table.serves(named, state):
             lost_to_named |= partitions
     return replace(
         quorums,
-        readable=lost.difference(for_reads.lost_partitions),
+        readable=lost - _lost(ring, ClusterSickness(sickness.links).hinder(ring, sound)),
         bridged=frozenset(bridged),
-        unreliable=frozenset(prompt.lost_partitions) - lost,
+        unreliable=_lost(ring, sickness.hinder(ring, sound, also_slow=True)) - lost,
         without_puts=frozenset(without_puts),
         lost_to_named=frozenset(lost_to_named),
     )
 
 
-def _serves(
-    node: int,
-    owners: Sequence[int],
-    coordinators: Mapping[int, _Coordinator],
-    obstacles: Obstacles,
-) -> bool:
-    """Whether a request that enters at this node gets a quorum. An owner forwards none."""
-    mask, cut_off = _mask(owners), obstacles.cut_off.get(node, 0)
-    asked = [node] if node in owners else [node, *set_bits(mask & ~cut_off)]
-    return node in coordinators and any(
-        (coordinators[each].voters & mask).bit_count() >= majority(len(owners))
-        for each in asked
-        if each in coordinators
-    )
+def _lost(ring: Ring, table: ReachTable) -> frozenset[int]:
+    return frozenset(p for p, state in enumerate(table.states(ring.owners)) if state.is_lost)
 
 
-def obstacles_of(ring: Ring, sickness: ClusterSickness, *, also_slow: bool = False) -> Obstacles:
-    """The links and disks that miss a request's deadline. `also_slow` adds those that may miss it."""
-    if not sickness:
-        return NO_OBSTACLES
-    index = _indexes(ring)
-    cut_off: dict[int, int] = {}
-    for link in sickness.links:
-        if (also_slow or not link.is_usable) and index.keys() >= set(link.ends):
-            first, second = (index[end] for end in link.ends)
-            cut_off[first] = cut_off.get(first, 0) | 1 << second
-            cut_off[second] = cut_off.get(second, 0) | 1 << first
-    hanging = {disk.node for disk in sickness.disks if also_slow or disk.hangs}
-    return Obstacles(cut_off, _mask(index[node] for node in hanging & index.keys()))
-
-
-def quorums_if_up(
-    ring: Ring, up: Collection[int], sickness: ClusterSickness = NO_SICKNESS
-) -> Quorums:
-    """Find the quorums if these members are up and on one side."""
-    everyone = _mask(up)
-    groups = [Reach(everyone, everyone)] if up else []
-    return quorums_among(ring, groups, obstacles_of(ring, sickness))
+def _with_room(table: ReachTable, node: int, full: int) -> int:
+    """How many members that take new data a node reaches, owners or not."""
+    return (table.reach.get(node, 0) & ~full).bit_count()
 
 
 def _indexes(ring: Ring) -> dict[str, int]:
     return {member.id: i for i, member in enumerate(ring.members)}
 
 
-def _mask(members: Iterable[int]) -> int:
-    return sum(1 << i for i in members)
-
-
-def grouped(reach: dict[int, int], able: int = -1, unsure: int = 0) -> list[Reach]:
-    """Put together the nodes that reach the same others.
-
-    Only members in `able` count as owners. Those in `unsure` take writes, and count for no quorum.
-    """
-    groups: dict[int, int] = {}
-    for node, mask in reach.items():
-        groups[mask] = groups.get(mask, 0) | 1 << node
-    return [Reach(nodes, mask & able, unsure) for mask, nodes in groups.items()]
+def quorums_if_up(
+    ring: Ring, up: Collection[int], sickness: ClusterSickness = NO_SICKNESS
+) -> Quorums:
+    """Find the quorums if these members are up and on one side."""
+    table = ReachTable.among(mask_of(up))
+    return quorums_among(ring, sickness.hinder(ring, table), table.reach)
 
 
 def quorums_among(
-    ring: Ring, groups: Sequence[Reach], obstacles: Obstacles = NO_OBSTACLES
+    ring: Ring, table: ReachTable, sides: Mapping[int, int], full: int = 0
 ) -> Quorums:
-    """Find the quorums if the nodes of each group can ask the owners in its reach."""
-    coordinators = _coordinators(groups, obstacles)
-    need = tuple(majority(len(each)) for each in ring.owners)
-    served = [0] * len(groups)
-    fatal = [0] * len(ring.members)
-    live = {}
-    lost = away = 0
-    # Many partitions have the same owners. Each list of them is judged once.
-    for owners, partitions in Counter(ring.owners).items():
-        live[owners], serving, victims = _judge(owners, coordinators)
-        lost += 0 if serving else partitions
-        away += partitions if victims else 0
-        for victim in victims:
-            fatal[victim] += partitions
-        for side in serving:
-            served[side] += partitions
-    w = max(need)
-    accepting = {each.side for each in coordinators.values() if each.with_room >= w}
-    return Quorums(
-        live=tuple(live[owners] for owners in ring.owners),
-        need=need,
-        sides=tuple(
-            Side(
-                nodes=tuple(ring.members[i].id for i in set_bits(group.nodes)),
-                served=served[side],
-                accepts_puts=side in accepting,
-            )
-            for side, group in enumerate(groups)
-        ),
-        one_failure_away=away,
-        margin=(ring.q - lost - max(fatal, default=0)) / ring.q,
-        writable=bool(accepting),
+    """Sum up the states of all partitions.
+
+    `sides` has for each node the members that it hears of, and `full` those that take no new data.
+    """
+    states = table.states(ring.owners)
+    counted = Counter(states)
+    fatal: Counter[int] = Counter()
+    for state, partitions in counted.items():
+        fatal.update(dict.fromkeys(set_bits(state.critical), partitions))
+    by_side: defaultdict[int, list[int]] = defaultdict(list)
+    for node, side in sides.items():
+        by_side[side].append(node)
+    w = max(state.needed for state in counted)
+    found = tuple(
+        Side(
+            nodes=tuple(ring.members[node].id for node in sorted(nodes)),
+            served=sum(n for state, n in counted.items() if state.serving & mask_of(nodes)),
+            accepts_puts=any(_with_room(table, node, full) >= w for node in nodes),
+        )
+        for nodes in by_side.values()
     )
-
-
-def _coordinators(groups: Sequence[Reach], obstacles: Obstacles) -> dict[int, _Coordinator]:
-    """A node whose disk hangs is none: clients pass it by, and some of its replies wait for that disk."""
-    found = {}
-    for side, group in enumerate(groups):
-        for node in set_bits(group.nodes & ~obstacles.hanging):
-            reach = group.reach & ~obstacles.hanging & ~obstacles.cut_off.get(node, 0)
-            with_room = (reach & ~group.full).bit_count()
-            found[node] = _Coordinator(side, reach & ~group.unsure, with_room)
-    return found
-
-
-class _Judged(NamedTuple):
-    """What holds for all partitions with the same owners."""
-
-    best: int
-    serving: set[int]
-    """The sides that have a quorum."""
-    victims: list[int]
-    """The nodes whose failure would take the last quorum."""
-
-
-def _judge(owners: Sequence[int], coordinators: Mapping[int, _Coordinator]) -> _Judged:
-    mask, need = _mask(owners), majority(len(owners))
-    best, serving, fatal = 0, set(), -1
-    for owner in owners:
-        coordinator = coordinators.get(owner)
-        if coordinator is None:
-            continue
-        voters = coordinator.voters & mask
-        have = voters.bit_count()
-        best = max(best, have)
-        if have >= need:
-            serving.add(coordinator.side)
-            # This owner needs itself, and each voter if it has none to spare. The partition loses
-            # its quorum with a node that all its serving owners need.
-            fatal &= 1 << owner | (voters if have == need else 0)
-    return _Judged(best, serving, set_bits(fatal) if serving else [])
+    served = sum(n for state, n in counted.items() if not state.is_lost)
+    return Quorums(
+        live=tuple(state.reached for state in states),
+        need=tuple(state.needed for state in states),
+        sides=found,
+        one_failure_away=sum(n for state, n in counted.items() if state.critical),
+        margin=(served - max(fatal.values(), default=0)) / ring.q,
+        writable=any(side.accepts_puts for side in found),
+    )

@@ -11,9 +11,10 @@ from collections.abc import Sequence
 from msgspec import Struct
 
 from kvctl.output import Json, show, tally
+from kvnode.protocol.availability import ReachTable, mask_of
 from kvnode.protocol.checks import changed_rack
 from kvnode.protocol.requests import ClusterReport, Racks
-from kvnode.protocol.ring import Member, Ring, majority
+from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.shares import exact_shares, rack_limit, racks_suffice
 
 UPDATE_RACKS = "kvctl cluster plan --update-racks"
@@ -51,13 +52,14 @@ def rack_losses(ring: Ring) -> list[RackLoss]:
     losses = []
     for rack in sorted({ring.members[i].rack for owners in ring.owners for i in owners}):
         inside = {i for i, member in enumerate(ring.members) if member.rack == rack}
-        left = [(len(set(owners) - inside), len(owners)) for owners in ring.owners]
+        outside = mask_of(range(len(ring.members))) & ~mask_of(inside)
+        states = ReachTable.among(outside).states(ring.owners)
         losses.append(
             RackLoss(
                 rack,
                 tuple(ring.members[i].id for i in sorted(inside)),
-                sum(stay < majority(copies) for stay, copies in left),
-                sum(not stay for stay, _ in left),
+                sum(state.is_lost for state in states),
+                sum(not state.reached for state in states),
             )
         )
     return losses

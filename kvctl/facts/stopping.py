@@ -15,9 +15,10 @@ from collections.abc import Collection, Sequence
 from kvctl.facts.damage import damage_text
 from kvctl.facts.health import DOWN, UP, reports_of, sights, silent, unsure
 from kvctl.facts.sickness import ClusterSickness, SickLink, sickness_of
+from kvnode.protocol.availability import ReachTable, mask_of_names, set_bits
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ClusterReport
-from kvnode.protocol.ring import Ring, majority
+from kvnode.protocol.ring import Ring
 
 
 def stop_problem(cluster: ClusterReport, nodes: Sequence[str]) -> str:
@@ -34,15 +35,17 @@ def stop_problem(cluster: ClusterReport, nodes: Sequence[str]) -> str:
         for disk in sickness.disks
         if disk.node not in nodes
     }
+    left = {member.id for member in ring.members} - set(nodes) - excluded.keys()
+    table = sickness.hinder(ring, ReachTable.among(mask_of_names(ring, left)), also_slow=True)
+    partitions, owner_lists = zip(*_owner_lists(ring), strict=True)
     lost, blamed = set(), set()
     needed_links: set[SickLink] = set()
-    for partition, owners in _owner_sets(ring):
-        left = owners - set(nodes) - excluded.keys()
-        links = [link for link in sickness.links if left.issuperset(link.ends)]
-        if owners & stopping and _most_reached(left, links) < majority(len(owners)):
+    for partition, state in zip(partitions, table.states(owner_lists), strict=True):
+        owners = {str(ring.members[place].id) for place in set_bits(state.owners)}
+        if state.is_lost and owners & stopping:
             lost.add(partition)
             blamed |= (owners - stopping) & excluded.keys()
-            needed_links.update(links)
+            needed_links.update(link for link in sickness.links if owners & left >= set(link.ends))
     if not lost:
         return ""
     bad = ClusterSickness(tuple(link for link in sickness.links if link in needed_links))
@@ -58,11 +61,6 @@ def stop_problem(cluster: ClusterReport, nodes: Sequence[str]) -> str:
     )
 
 
-def _most_reached(owners: Collection[str], links: Sequence[SickLink]) -> int:
-    """How many of these owners the best placed one reaches without these links, itself included."""
-    return max((len(owners) - sum(o in link.ends for link in links) for o in owners), default=0)
-
-
 def _in_no_quorum(cluster: ClusterReport, sickness: ClusterSickness) -> set[str]:
     """The nodes whose disk hangs, and those that reach no other node and are no majority alone."""
     cut = Counter(end for link in sickness.links if not link.is_usable for end in link.ends)
@@ -75,18 +73,18 @@ def _in_no_quorum(cluster: ClusterReport, sickness: ClusterSickness) -> set[str]
 def without_majority(ring: Ring, reports: Sequence[NodeReport]) -> int:
     """How many partitions lack a majority of reliable owners among the members with these reports."""
     reliable = {report.id for report in reports if not _not_counted(report, reports)}
-    owner_sets = (set(ring.owner_ids(p)) for p in range(ring.q))
-    return sum(len(owners & reliable) < majority(len(owners)) for owners in owner_sets)
+    table = ReachTable.among(mask_of_names(ring, reliable))
+    return sum(state.is_lost for state in table.states(ring.owners))
 
 
-def _owner_sets(ring: Ring) -> list[tuple[int, set[str]]]:
-    """Each set of owners in which a partition needs a majority, now or after a step of its move."""
-    found = [(p, set(map(str, ring.owner_ids(p)))) for p in range(ring.q)]
+def _owner_lists(ring: Ring) -> list[tuple[int, tuple[int, ...]]]:
+    """Each list of owners in which a partition needs a majority, now or after a step of its move."""
+    found = list(enumerate(ring.owners))
     for move in ring.moves:
         gained, lost = ring.step(move)
-        after_step = {str(node) for node in (*ring.owner_ids(move.partition), gained) if node}
-        found.append((move.partition, after_step - {lost}))
-        found.append((move.partition, {ring.members[i].id for i in move.owners}))
+        after_step = {node for node in (*ring.owner_ids(move.partition), gained) if node} - {lost}
+        found.append((move.partition, tuple(set_bits(mask_of_names(ring, after_step)))))
+        found.append((move.partition, move.owners))
     return found
 
 

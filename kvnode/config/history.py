@@ -59,7 +59,7 @@ CPU_BOUND_SHARE = 0.75
 """A request has waited for the processor if the loop has used this share of its time."""
 RTT_OUTLIER_MS = 100
 """A round trip that takes so much longer than the shortest recent one is an outlier."""
-PROBES_KEPT = 40
-"""Recent round trips, and unanswered probes, for each peer. An older unanswered one is lost."""
+ROUND_TRIPS_KEPT = 40
+"""The recent round trips of each link."""
 CLOCKS_APART_MS = 2_000
 """Clocks that differ by more are noted in a sample."""

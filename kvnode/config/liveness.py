@@ -76,6 +76,30 @@ LOSS_BEATS, LOSS_RECENT_BEATS, LOSSY_MS = 32, 8, 1_000
 """A link is lossy if so many heartbeats have two gaps, one of them among the last few. Its answers are then
 reckoned to take this time."""
 
+LOSES_MOST_PERCENT, LOSES_SOME_PERCENT = 50, 25
+"""A link that loses more than the first share counts for no quorum, until it loses less than the second."""
+
+PADDING_BYTES, PADDED_BEATS = 9_100, 8
+"""One echo of so many is padded beyond a jumbo frame, so that a link which loses large packets is found."""
+
+DISK_TEST_MS, DISK_RETEST_MS = 3_000, 1_000
+"""After so long without a commit a node tests its disk with one; after the second time if the disk is sick."""
+
+SLOW_COMMITS_KEPT = 8
+"""The longest wait of so many commits counts, until a quick one proves the disk sound."""
+
+SLOW_READS_PERCENT, SLOW_READS_WINDOW_MS, SLOW_READS_FOR_MS, SLOW_READS_MS = (
+    30,
+    4_000,
+    10_000,
+    1_000,
+)
+"""A disk is sick if slow reads have blocked the loop for this share of the first time, and until none has for
+the second. Its answers are then reckoned to take the third."""
+
+BLOCKED_TURN_MS = 50
+"""After a turn that is so long, a node looks whether it has waited for a read."""
+
 BEHIND_MS = 350
 """A node without a turn for so long is behind with its own work, and measures no link."""
 

@@ -128,6 +128,9 @@ FLUSH_FREE_SHARE, FLUSH_BYTES_MIN = 16, 128 * 1024
 """A flush begins at the latest when the log has grown by the free bytes divided by the first number,
 or by the second number if that is more. So what was accepted always fits the table."""
 
+IDLE_FLUSH_S = 3_600
+"""A node flushes at least so often. The tests of an idle disk are small, but a start replays each of them."""
+
 RECLAIM_S = 1.0
 """How often a node with a full disk flushes, because only that frees the space of deleted keys."""
 

@@ -47,7 +47,7 @@ class Wires(Protocol):
         ...
 
     def tell(self, control: Sends) -> list[NodeId]:
-        """The same for heartbeats and the like, which never wait behind data."""
+        """The same for heartbeats and the like, which never wait behind data. Only an `Echo` does."""
         ...
 
 

@@ -38,7 +38,8 @@ dynamodb/        DynamoDB's values, and how tables and items are stored
 activity.py      hot keys, slow requests and clients
 queues.py        the traffic and backlog of lists and streams
 measurements.py  the samples and starts of a node's history
-history.py       the messages that fetch a history, and the probes that time links
+history.py       the messages that fetch a history
+availability.py  which partitions can serve, and which links and disks count for that
 checks.py        the decisions that `kvctl check` and the history share
 founders.py      which members could found a second cluster, so that the first may not grow
 shares.py        how many partitions each member should own, by its weight

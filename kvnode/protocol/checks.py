@@ -11,9 +11,9 @@ from collections.abc import Iterator, Mapping
 from statistics import median_low
 from typing import NamedTuple
 
-from kvnode.config import BEAT_MS, CLOCKS_APART_MS, LOG_CHECKPOINT_BYTES, Settings, keystate
-from kvnode.protocol.reports import PINNED_WAL, LinkView, NodeReport
-from kvnode.protocol.ring import Member, Ring, majority
+from kvnode.config import CLOCKS_APART_MS, LOG_CHECKPOINT_BYTES, Settings, keystate
+from kvnode.protocol.reports import PINNED_WAL, NodeReport
+from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.shares import rack_limit, replicas, settled, shares
 from kvnode.protocol.types import NodeId
 
@@ -48,56 +48,6 @@ def deadline_ms(report: NodeReport) -> int:
     values = (each.value for each in report.settings if each.name == "deadline_ms")
     value = next(values, None)
     return value if isinstance(value, int) and value > 0 else DEFAULT_DEADLINE_MS
-
-
-def silence_ms(link: LinkView) -> int:
-    """For how long the peer's next heartbeat has been overdue."""
-    return max(0, link.unheard_ms - BEAT_MS)
-
-
-def link_wait_ms(link: LinkView) -> int:
-    """How long an answer takes over a link, at least. A sound peer confirms within two heartbeats."""
-    return max(link.rtt_ms, link.unconfirmed_ms - 2 * BEAT_MS, silence_ms(link))
-
-
-def unheard_peers(report: NodeReport) -> list[NodeId]:
-    """The peers that are up by what others say, and whose own messages do not get here."""
-    limit_ms = deadline_ms(report)
-    return [
-        peer.node
-        for peer in report.peers
-        if peer.state == "up" and peer.link is not None and silence_ms(peer.link) >= limit_ms
-    ]
-
-
-def disk_hangs(wait_ms: int, limit_ms: int) -> bool:
-    """Whether most writes miss their deadline on a disk whose oldest commit has waited so long.
-
-    That commit has also waited for those ahead of it, so many writes are quicker.
-    """
-    return 2 * wait_ms >= 3 * limit_ms
-
-
-def without_quorum(ring: Ring, report: NodeReport) -> int:
-    """How many partitions have no quorum for the clients of one node.
-
-    It coordinates those that it owns, and forwards the others to any owner that it reaches.
-    """
-    limit_ms = deadline_ms(report)
-    links = {peer.node: peer.link for peer in report.peers if peer.link is not None}
-    out = {peer.node for peer in report.peers if peer.state == "down"}
-    out |= {node for node, link in links.items() if disk_hangs(link.disk_ms, limit_ms)}
-    if disk_hangs(report.commit_wait_ms, limit_ms):
-        out.add(report.id)
-    cut_off = {node for node, link in links.items() if link_wait_ms(link) >= limit_ms}
-    lost = 0
-    for indexes, partitions in Counter(ring.owners if out or cut_off else ()).items():
-        owners = {ring.members[i].id for i in indexes}
-        reached = owners - out - cut_off
-        counted = reached if report.id in owners - out else owners - out
-        if not reached or len(counted) < majority(len(owners)):
-            lost += partitions
-    return lost
 
 
 def is_at_rest(ring: Ring) -> bool:

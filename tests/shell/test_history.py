@@ -14,13 +14,13 @@ from kvctl.client.admin.history import node_history
 from kvnode import config
 from kvnode.protocol import causes
 from kvnode.protocol.activity import ClientLabel
-from kvnode.protocol.history import AskHistory, ProbeReply
+from kvnode.protocol.history import AskHistory
 from kvnode.protocol.measurements import OTHER_CLIENTS, ClientFigures, NodeSample, Timing
 from kvnode.protocol.messages import Event
 from kvnode.shell.history.archive import FILE, Archive, HistoryRead
 from kvnode.shell.history.cgroup import CpuThrottling
 from kvnode.shell.history.connections import NativeConnections
-from kvnode.shell.history.links import LinkMeter, PeerProbes
+from kvnode.shell.history.links import LinkCounts, LinkMeter
 from kvnode.shell.history.process import CpuReading, ProcessMeter
 from kvnode.shell.history.recorder import UNREAD, Recorder
 from kvnode.shell.history.summaries import leading_clients
@@ -207,20 +207,18 @@ def test_a_pause_during_a_sync_is_not_the_time_of_the_disk():
 def test_settings_that_all_nodes_change_together_never_differ():
     """A peer's digest is a sample old, as after each `kvctl auth new`. One that stays behind differs."""
     links = LinkMeter(None, None)
-    links._peers["n2"] = probes = PeerProbes()
     found = []
-    for own, probes.settings in (1, 1), (2, 1), (3, 2), (3, 3), (4, 3), (4, 3), (4, 3):
-        found.append(links.differing(own))
+    for own, other in (1, 1), (2, 1), (3, 2), (3, 3), (4, 3), (4, 3), (4, 3):
+        found.append(links.differing(own, {"n2": other}))
     assert found == [0, 0, 0, 0, 0, 1, 1]
 
 
-def test_late_lost_and_repeated_probes_are_told_apart():
-    probes = PeerProbes()
-    for sent_ms in (0, 250, 500):
-        probes.on_sent(sent_ms * 1_000, lagging=False)
-    for sent_ms, now in (0, 2), (0, 3), (500, 710), (77, 800):
-        probes.on_reply(ProbeReply(sent_ms * 1_000, 1), now)
-    link = probes.take("n2", 2_000, 0, 0)
+def test_late_and_lost_echoes_are_told_apart():
+    counts = LinkCounts()
+    for lost, rtt_ms in (0, 2), (0, None), (1, 210):
+        counts.on_echo(lost, rtt_ms)
+    link = counts.take("n2", 250, 0, 0)
+    assert link.probes == 4
     assert (link.rtt, link.min_rtt_ms, link.outliers, link.lost) == (
         Timing.of(2, 212, 210),
         2,

@@ -139,6 +139,7 @@ def loss_of(cluster: Cluster, targets: Sequence[str]) -> Blast | None:
     """The blast radius of losing these nodes. None if no node answers."""
     from kvctl.facts.blast import loss
     from kvctl.facts.health import unsure_of
+    from kvctl.facts.sickness import sickness_of
     from kvctl.operate.look import look
     from kvctl.operate.nodefaults import gather
 
@@ -148,6 +149,8 @@ def loss_of(cluster: Cluster, targets: Sequence[str]) -> Blast | None:
                 client, askable(cluster, [member.id for member in client.admin.ring().members])
             )
             up, there = told.faults.keys(), told.each()
-            return loss(client.admin.ring(), up, there, targets, unsure_of(look(client)))
+            reports = look(client)
+            sickness = sickness_of(reports.reports)
+            return loss(client.admin.ring(), up, there, targets, unsure_of(reports), sickness)
     except KvError:
         return None

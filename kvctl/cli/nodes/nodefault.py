@@ -184,6 +184,7 @@ def _carry_out(
     """Check what the fault would break, ask, set it, and show it."""
     from kvctl.facts.blast import blast
     from kvctl.facts.health import unsure_of
+    from kvctl.facts.sickness import sickness_of
     from kvctl.operate import nodefaults
     from kvctl.operate.look import look
     from kvctl.render.faults import faults_view, of_nodes, target_of, value_of
@@ -194,8 +195,9 @@ def _carry_out(
     there = nodefaults.gather(client)
     if dry_run:
         _refuse_unpermitted(client, [node for node in there.faults if fault.concerns(node)])
-    up, unsure = there.faults.keys(), unsure_of(look(client))
-    radius = blast(client.admin.ring(), up, there.each(), fault, unsure)
+    up, cluster = there.faults.keys(), look(client)
+    unsure, sickness = unsure_of(cluster), sickness_of(cluster.reports)
+    radius = blast(client.admin.ring(), up, there.each(), fault, unsure, sickness)
     kind = "split the network:" if fault.kind == PARTITION else fault.kind
     what = " ".join(
         word for word in (kind, target_of(fault), value_of(fault), f"for {for_}") if word

@@ -14,8 +14,9 @@ from itertools import product
 from kvctl.console.model.view import node_list
 from kvctl.console.text.canvas import XY, Canvas, between
 from kvctl.console.widgets.tones import Line
-from kvctl.facts.sickness import DEAD, LOSSY, SLOW, ClusterSickness, LinkGroup, SickLink
+from kvctl.facts.sickness import ClusterSickness, LinkGroup, SickLink
 from kvctl.output import show
+from kvnode.protocol.availability import DEAD, LOSSY, SLOW
 
 MARKS = {DEAD: "╳", SLOW: "~", LOSSY: "%"}
 TONES = {DEAD: "bad", SLOW: "warn", LOSSY: "warn"}

@@ -27,10 +27,10 @@ from kvctl.console.text.figures import count
 from kvctl.console.text.ringlinks import SICK, caption, draw_links
 from kvctl.console.text.ringscene import FALLBACK, OUT, OWNER, RingScene, Stop
 from kvctl.console.widgets.tones import Line, fit, width_of
-from kvctl.facts.health import UP, reached, set_bits
+from kvctl.facts.health import UP, reached
 from kvctl.output import show
 from kvctl.render.merkle import counted
-from kvnode.protocol.ring import majority
+from kvnode.protocol.availability import ReachTable, mask_of, set_bits
 
 RADIUS_MIN, NAMES_RADIUS_MIN = 7, 11
 SIDE_CELLS_MIN = 24
@@ -263,12 +263,8 @@ def _lost(scene: RingScene, circle: Circle, *, by_side: bool) -> Sequence[int]:
     """The partitions without a quorum: anywhere, or on the side of this ring."""
     if not by_side:
         return scene.view.quorums.lost_partitions
-    reach = {scene.index[node] for node in circle.reach}
-    return [
-        partition
-        for partition, owners in enumerate(scene.ring.owners)
-        if len(reach.intersection(owners)) < majority(len(owners))
-    ]
+    table = ReachTable.among(mask_of(scene.index[node] for node in circle.reach))
+    return [p for p, state in enumerate(table.states(scene.ring.owners)) if state.is_lost]
 
 
 def _hints(canvas: Canvas, scene: RingScene, circle: Circle, phase: int) -> None:

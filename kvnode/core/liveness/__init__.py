@@ -2,7 +2,8 @@
 
 membership.py   gossip: a member is down once two others suspect it
 detector.py     phi accrual: how surprising a silence is
-health.py       whether this node and its peers can serve: delays, losses and disks
+health.py       whether this node's peers can serve: the delays and losses of their links, and their disks
+disk.py         whether its own disk is sound
 rest.py         the members of an idle cluster send their heartbeats together
 contacts.py     for the Sentinel port: the members that hear this node, and are heard by it
 shortfall.py    whether another node would serve that port's clients better

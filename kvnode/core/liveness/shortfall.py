@@ -15,8 +15,8 @@ from collections.abc import Iterable, Set
 from kvnode import config
 from kvnode.core.liveness.health import Health
 from kvnode.core.state.local import Local
+from kvnode.protocol.availability import ReachTable, mask_of_names
 from kvnode.protocol.liveness import Fitness, SentinelState
-from kvnode.protocol.ring import majority
 from kvnode.protocol.types import Millis, NodeId
 
 
@@ -70,10 +70,9 @@ class Shortfall:
         if local.me in out:
             return len(routes.owners)
         if (routes, out) != self._counted[0]:
-            lacking = [
-                owners for owners in routes.owners if len({*owners} - out) < majority(len(owners))
-            ]
-            self._counted = (routes, out), len(lacking)
+            table = ReachTable.among(mask_of_names(routes.ring, set(routes.members) - out))
+            lost = sum(state.is_lost for state in table.states(routes.ring.owners))
+            self._counted = (routes, out), lost
         return self._counted[1]
 
     def check_invariants(self) -> None:

@@ -12,7 +12,7 @@ from typing import NamedTuple, Protocol
 from kvnode.core.metering.counts import ClientUsage
 from kvnode.core.metering.record import RequestRecord
 from kvnode.protocol.activity import ClientLabel, ProcessPause, SlowRequest
-from kvnode.protocol.history import AskHistory, ProbeReply
+from kvnode.protocol.history import AskHistory
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
 
 
@@ -79,7 +79,7 @@ class Instruments:
     """What the core tells the shell's meters, and asks of them."""
 
     settings_digest = 0
-    """For `ProbeReply.settings`."""
+    """For `Alive.settings`."""
 
     def on_request(self, record: RequestRecord) -> None:
         """A metered request is answered."""
@@ -97,8 +97,11 @@ class Instruments:
     def on_slow(self, entry: SlowRequest) -> None:
         """The slow log has a new entry."""
 
-    def on_probe_reply(self, peer: NodeId, reply: ProbeReply) -> None:
-        """A peer has answered a probe."""
+    def on_echo(self, peer: NodeId, lost: int, rtt_ms: Millis | None) -> None:
+        """An echo has come, after so many that were lost. It has no round trip if a node was behind."""
+
+    def on_heartbeat(self) -> None:
+        """This node sends its heartbeats."""
 
     def read_history(self, client: Address, request: AskHistory) -> bool:
         """Answer in a later turn. False if there is no history."""

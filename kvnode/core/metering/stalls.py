@@ -8,11 +8,22 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from typing import NamedTuple
 
 from kvnode import config
 from kvnode.core.metering.instruments import Instruments, NodeState
 from kvnode.protocol import activity as a
 from kvnode.protocol.types import Millis, WallMillis
+
+
+class LongCommit(NamedTuple):
+    """A commit that took `DISK_STALL_MS` or more."""
+
+    turn: int = 0
+    began: Millis = 0
+    ended: Millis = 0
+    disk_was_slow: bool = False
+    """False if it has waited for the process."""
 
 
 class DiskStalls:
@@ -24,8 +35,7 @@ class DiskStalls:
         self.commits: deque[tuple[int, Millis]] = deque()
         """Turns whose writes are not durable yet, and when each began."""
         self._stalls: deque[a.DiskStall] = deque(maxlen=config.DISK_STALLS_KEPT)
-        self._last: tuple[Millis, Millis] = 0, 0
-        """When the last slow commit began and ended."""
+        self.last = LongCommit()
 
     def committed(self, durable: int) -> None:
         """The writes up to this turn are durable, and the first of `commits` is among them."""
@@ -35,9 +45,11 @@ class DiskStalls:
             commits.popleft()
         if took < config.DISK_STALL_MS:
             return
-        if not self._instruments().disk_was_slow(self._node.now - took, self._node.now):
+        now = self._node.now
+        disk_was_slow = self._instruments().disk_was_slow(now - took, now)
+        self.last = LongCommit(durable, now - took, now, disk_was_slow)
+        if not disk_was_slow:
             return
-        self._last = self._node.now - took, self._node.now
         wall = self._node.cluster_wall
         stall = a.DiskStall(wall - took, wall, took)
         if self._stalls:
@@ -46,20 +58,15 @@ class DiskStalls:
                 stall = a.DiskStall(self._stalls.pop().since_ms, wall, last.commit_ms)
         self._stalls.append(stall)
 
-    def wait_ms(self, *, since: Millis) -> Millis:
-        """How long the oldest commit has waited for the disk, or else the one that has just ended. No time
-        before `since` counts.
-        """
-        now, (began, ended) = self._node.now, self._last
-        waited = ended - max(began, since) if now - ended < config.STALL_MS else 0
-        if self.commits:
-            began = max(self.commits[0][1], since)
-            is_slow = now - began >= config.DISK_STALL_MS and self._instruments().disk_was_slow(
-                began, now
-            )
-            if is_slow or now - began >= config.FRONT_TIMEOUT_MS:
-                waited = max(waited, now - began)
-        return max(waited, 0)
+    def open_ms(self, *, since: Millis) -> Millis:
+        """How long the oldest open commit has waited for the disk. No time before `since` counts."""
+        now = self._node.now
+        began = max(self.commits[0][1], since) if self.commits else now
+        if now - began < config.DISK_STALL_MS:
+            return 0
+        if now - began >= config.FRONT_TIMEOUT_MS or self._instruments().disk_was_slow(began, now):
+            return now - began
+        return 0
 
     def recent(self) -> tuple[a.DiskStall, ...]:
         """The past ones, and the commit that is under way."""

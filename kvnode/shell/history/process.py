@@ -16,13 +16,14 @@ import time
 from bisect import bisect_left
 from collections import deque
 from contextlib import suppress
+from itertools import pairwise
 from operator import attrgetter
 from typing import NamedTuple
 
 from kvnode import config
 from kvnode.protocol.measurements import Timing
 from kvnode.protocol.types import Millis
-from kvnode.shell.synctimer import Interval
+from kvnode.shell.synctimer import Interval, overlap_ms
 
 SCHEDSTAT = "/proc/thread-self/schedstat"
 
@@ -114,6 +115,23 @@ class ProcessMeter:
             ran_before, waited_before = self._loop_times_at(began)
             ran, waited = self._loop_times_at(ended)
         return ran - ran_before, waited - waited_before
+
+    def blocked_ms(self, began: Millis, ended: Millis) -> Millis:
+        """How long the loop has slept in a turn that has just ended, in waits that span two readings.
+
+        A turn waits for nothing but the disk. Many short waits are a busy disk, and do not count.
+        """
+        pauses = self.pauses()
+        with self._lock:
+            first = bisect_left(self._readings, began, key=attrgetter("at"))
+            readings = list(self._readings)[max(0, first - 1) :]
+        still_ms = sum(
+            later.at - earlier.at
+            for earlier, later in pairwise(readings)
+            if earlier.at >= began and later.loop_ms == earlier.loop_ms
+        )
+        runnable_ms = readings[-1].loop_wait_ms - readings[0].loop_wait_ms
+        return max(0.0, still_ms - runnable_ms - overlap_ms(pauses, began, ended))
 
     def _loop_times_at(self, moment: Millis) -> tuple[float, float]:
         readings = self._readings

@@ -26,8 +26,8 @@ from kvnode.core.state.budget import Background
 from kvnode.fronts.ports.clients import label_of
 from kvnode.protocol import causes, events
 from kvnode.protocol.activity import ClientLabel, ProcessPause, SlowRequest
-from kvnode.protocol.checks import unheard_peers
-from kvnode.protocol.history import AskHistory, HistoryRows, ProbeReply
+from kvnode.protocol.availability import unheard_peers
+from kvnode.protocol.history import AskHistory, HistoryRows
 from kvnode.protocol.measurements import COUNTERS, LinkFigures, NodeSample
 from kvnode.protocol.messages import Failed, NodeReport
 from kvnode.protocol.ring import Ring
@@ -146,9 +146,18 @@ class Recorder(Instruments):
         self._slow.append(entry)
         self.archive.add(entry)
 
-    def on_probe_reply(self, peer: NodeId, reply: ProbeReply) -> None:
-        """Time the round trip."""
-        self.links.on_reply(peer, reply)
+    def on_echo(self, peer: NodeId, lost: int, rtt_ms: Millis | None) -> None:
+        """Count it for its link."""
+        self.links.of(peer).on_echo(lost, rtt_ms)
+
+    def on_heartbeat(self) -> None:
+        """Note which peers are passed by."""
+        self.links.on_heartbeat()
+
+    def on_long_turn(self, began: Millis, ended: Millis) -> None:
+        """Tell the node if it has waited for its disk."""
+        if blocked_ms := self._process.blocked_ms(began, ended):
+            self._node.membership.health.disk.reads.on_blocked(ended, blocked_ms)
 
     def disk_was_slow(self, began: Millis, ended: Millis) -> bool:
         """Whether slow syncs took half of this time while the process could run."""
@@ -219,7 +228,9 @@ class Recorder(Instruments):
         local = self._local
         report = self._node.totals()
         self.settings_digest = _settings_digest(report)
-        self._differing_peers = self.links.differing(self.settings_digest)
+        self._differing_peers = self.links.differing(
+            self.settings_digest, self._node.membership.settings_digests()
+        )
         if self._since:
             self._record(report)
         else:  # the start's work is no part of a sample, but the first turn's requests are
@@ -251,7 +262,8 @@ class Recorder(Instruments):
         self._until_ms = sample.until_ms
         self._recent.append(sample_record(SAMPLE_SERIES[0], sample))
         self.archive.add(sample)
-        active = sample.requests or sample.syncs.count or sample.pauses.count
+        # One commit may be the test of an idle disk.
+        active = sample.requests or sample.syncs.count > 1 or sample.pauses.count
         self._process.period_ms = config.PAUSE_CHECK_MS if active else config.PAUSE_CHECK_IDLE_MS
 
     def _read_counts(self, report: NodeReport) -> Counter[str]:

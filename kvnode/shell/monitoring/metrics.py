@@ -19,7 +19,16 @@ from prometheus_client.registry import Collector
 from kvnode.config import keystate
 from kvnode.core.metering.counts import COUNTER_PREFIX
 from kvnode.protocol.annotations import under_replicated
-from kvnode.protocol.checks import unheard_peers, without_quorum
+from kvnode.protocol.availability import (
+    DEAD,
+    LOSSY,
+    SLOW,
+    bad_links,
+    has_hanging_disk,
+    has_slow_disk,
+    unserved_at,
+)
+from kvnode.protocol.checks import repair_age
 from kvnode.protocol.dynamodb.errors import COUNTED, INTERNAL, THROTTLED, UNAVAILABLE
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.measurements import FAILED, KILLED, LinkFigures
@@ -100,9 +109,12 @@ def _of_live_peers(read: Callable[[LinkView], float]) -> Callable[[Figures], Val
     }
 
 
-def _dead_links(sample: Figures) -> Value:
-    unheard = unheard_peers(sample.report)
-    return {(peer.node,): peer.node in unheard for peer in sample.report.peers if peer.link}
+def _links_that_are(kind: str) -> Callable[[Figures], Value]:
+    def read(sample: Figures) -> Value:
+        found = {peer for peer, state in bad_links(sample.report).items() if state.kind == kind}
+        return {(peer.node,): peer.node in found for peer in sample.report.peers if peer.link}
+
+    return read
 
 
 def _in_one_rack(sample: Figures) -> Value:
@@ -123,11 +135,9 @@ def _hint_age(sample: Figures) -> Value:
 
 
 def _repair_age(sample: Figures) -> Value:
-    report = sample.report
-    if report.repair is None or len(sample.ring.members) < 2 or sample.ring.n < 2:
+    if len(sample.ring.members) < 2 or sample.ring.n < 2:
         return 0
-    since = report.repair.oldest_ms or report.repair.since_ms
-    return max(0, report.wall_ms - since if since else report.uptime_ms) / 1000
+    return max(0, repair_age(sample.report)[0]) / 1000
 
 
 def _connections(sample: Figures) -> Value:
@@ -163,7 +173,7 @@ METRICS = (
     Declared("ring_epoch", "The epoch of the ring that the node holds.", lambda s: s.ring.epoch),
     Declared("members", "Members by their state, as this node sees them.", _members, ("state",)),
     Declared("partitions_without_quorum", "Partitions without a quorum, as this node sees them.",
-             lambda s: without_quorum(s.ring, s.report)),
+             lambda s: len(unserved_at(s.ring, s.report))),
     Declared("partitions_under_replicated", "Partitions that lack copies after a forced removal.",
              lambda s: under_replicated(s.ring, s.report.annotations or ())),
     Declared("partitions_in_one_rack", "Partitions that would lose their quorum if one rack failed.",
@@ -279,13 +289,19 @@ METRICS = (
     Declared("link_retransmits_total", "TCP segments retransmitted to a peer.",
              _of_links(lambda link: link.retransmits), ("peer",)),
     Declared("link_dead", "1 while a peer is up, and none of its messages gets to this node.",
-             _dead_links, ("peer",)),
+             _links_that_are(DEAD), ("peer",)),
+    Declared("link_slow", "1 while a peer is up, and its answers are late.", _links_that_are(SLOW), ("peer",)),
+    Declared("link_lossy", "1 while a peer is up, and messages between it and this node are lost.",
+             _links_that_are(LOSSY), ("peer",)),
     Declared("link_delay_seconds", "How long the messages of a peer take to this node.",
              _of_live_peers(lambda link: link.late_ms / 1000), ("peer",)),
-    Declared("link_loss_ratio", "The share of a peer's last heartbeats that were lost.",
+    Declared("link_loss_ratio", "The share of a peer's last echoes that were lost.",
              _of_live_peers(lambda link: link.lost_percent / 100), ("peer",)),
     Declared("commit_wait_seconds", "How long the oldest commit has waited for the disk.",
              lambda s: s.report.commit_wait_ms / 1000),
+    Declared("disk_slow", "1 while requests may time out because of the disk.", lambda s: has_slow_disk(s.report)),
+    Declared("disk_hangs", "1 while the node counts for no quorum because of its disk.",
+             lambda s: has_hanging_disk(s.report)),
     Declared("request_memory_bytes", "Estimated memory of large requests and unread replies.",
              _counter("request_memory_bytes")),
     Declared("memory_waiters", "Requests and connections that wait for request memory.",

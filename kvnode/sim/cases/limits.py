@@ -65,6 +65,7 @@ WORK_BYTES = (
     "EVICTION_CANDIDATE_BYTES",
     "STAGING_BYTES_MAX",
     "SLICE_WORK",
+    "PADDING_BYTES",
 )
 """The bounds of what a node does at once."""
 

@@ -28,6 +28,8 @@ class TurnCost:
         self.charged = False
         """Whether work takes time."""
         self.longest: Tenths = 0
+        self.blocked: Tenths = 0
+        """How long the turn waits for slow reads, whether work takes time or not."""
         self._ns = 0
 
     def add(self, size: int, elements: int) -> None:
@@ -41,18 +43,19 @@ class TurnCost:
     def begin(self) -> None:
         """A turn begins. What a checker has read since the last one is free."""
         self._ns = 0
+        self.blocked = 0
 
     @contextmanager
     def free(self) -> Iterator[None]:
         """Do work that a real node does not do."""
-        before = self._ns
+        before = self._ns, self.blocked
         yield
-        self._ns = before
+        self._ns, self.blocked = before
 
     def end(self) -> Tenths:
         """How long the turn has taken."""
         if not self.charged:
-            return 0
-        took = self._ns // TENTH_NS
+            return self.blocked
+        took = self._ns // TENTH_NS + self.blocked
         self.longest = max(self.longest, took)
         return took

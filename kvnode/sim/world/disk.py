@@ -43,6 +43,8 @@ from kvnode.sim.world.tree import RememberingTree
 T = TypeVar("T")
 Writes = dict[bytes, Held]
 DISK_ID_BITS = 63
+UNCACHED_SHARE = 0.25
+"""The reads that reach the disk."""
 _versions_in = lru_cache(maxsize=1_024)(decode_record)
 """A history keeps what each owner held at each reply, and mostly all of them held the same."""
 
@@ -98,6 +100,8 @@ class SimDisk(Contents):
         self.failed = False
         """Whether a commit failed. Then nothing more can be acknowledged in this boot."""
         self.commit = self.COMMIT
+        self.read: Tenths = 0
+        """How long a read of the disk blocks the node."""
         self.job_commits = 8
         """A row file, or an intake, takes as long as so many commits."""
         self.on_commit: Callable[[], None] = _ignore
@@ -140,14 +144,28 @@ class SimDisk(Contents):
             self._begin()
         return None
 
+    def _wait_for_read(self) -> None:
+        if self._rng.random() < UNCACHED_SHARE:
+            self.cost.blocked += self.read
+
+    def get(self, key: bytes) -> Held | None:
+        """The record of a key, after the time of a slow read."""
+        if self.read:
+            self._wait_for_read()
+        return super().get(key)
+
     def register(self, key: bytes) -> bytes:
         """The register of a key, at its cost."""
+        if self.read:
+            self._wait_for_read()
         register = super().register(key)
         self.cost.add_read(len(register))
         return register
 
     def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """The register of each key, at their cost."""
+        if self.read:
+            self._wait_for_read()
         registers = super().registers_of(keys)
         if self.cost.charged:
             self.cost.add_read(sum(map(len, filter(None, registers))))

@@ -7,6 +7,7 @@ by settings that a test can read. Never: keeps an order: each frame draws its ow
 What happens to a frame, in this order:
   1. its link is cut           dropped, or kept until the cut heals and then late (as TCP would), unless
                                the receiver has restarted meanwhile: that was another connection
+     its connection is broken  dropped (`broken`)
   2. the receiver is down      the sender may be told; then dropped, or kept a moment
   3. its link has `weather`    dropped, doubled, late, held so that others pass it, or damaged
      otherwise                 by `loss` and `duplication`: dropped, or sent twice, each with its own delay
@@ -67,6 +68,27 @@ class Weather(NamedTuple):
 
 
 CLEAR = Weather()
+DATA_CONNECTION, CONTROL_CONNECTION = "data", "control"
+RESET_MS = config.KEEPALIVES * config.KEEPALIVE_S * 1000 + config.REDIAL_MS
+"""After so long without progress a connection is made anew."""
+
+
+class BrokenConnections(Struct):
+    """A fault of the two connections of one node to another, as a firewall or a wrong MTU causes it."""
+
+    dead: str = ""
+    """The connection that carries nothing: `DATA_CONNECTION` or `CONTROL_CONNECTION`."""
+    largest: int = 0
+    """A longer frame holds up its connection until that is made anew, and all on it is lost. 0 for no limit."""
+    stuck_until: dict[str, Tenths] = {}
+
+    def drops(self, connection: str, size: int, now: Tenths) -> bool:
+        """Whether a frame is lost."""
+        if connection == self.dead or now < self.stuck_until.get(connection, 0):
+            return True
+        if 0 < self.largest < size:
+            self.stuck_until[connection] = now + tenths(RESET_MS)
+        return 0 < self.largest < size
 
 
 class Network:
@@ -92,6 +114,9 @@ class Network:
         it."""
         self.weather: dict[tuple[Address, Address], Weather] = {}
         """Sender and receiver -> the weather on that link."""
+        self.broken: dict[tuple[Address, Address], BrokenConnections] = {}
+        """The same for faults that tell the two connections apart. Without one, an echo shares the frame of
+        its heartbeat, which halves the frames of an idle run."""
         self.spoilt = 0
         """Frames that were damaged."""
         self.in_flight = 0
@@ -133,7 +158,13 @@ class Network:
     # ---- frames ----------------------------------------------------------------------------
 
     def send(
-        self, sender: Address, to: Address, frames: Iterable[bytes | bytearray], *, once: bool
+        self,
+        sender: Address,
+        to: Address,
+        frames: Iterable[bytes | bytearray],
+        *,
+        once: bool,
+        connection: str = DATA_CONNECTION,
     ) -> bool:
         """Hand over frames. False if the sender learns that the receiver's connection is down.
 
@@ -142,7 +173,10 @@ class Network:
         handed = True
         port = self._ports[to]
         up, boot = port.up, port.boot
+        broken = self.broken.get((sender, to)) if self.broken else None
         for frame in frames:
+            if broken is not None and broken.drops(connection, len(frame), self._timeline.now):
+                continue
             parcel = Parcel(sender, to, frame, boot)
             if self._cut and (sender, to) in self._cut:
                 self._into_cut(parcel)

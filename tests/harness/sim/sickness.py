@@ -16,11 +16,11 @@ from msgspec.structs import replace
 
 from kvctl.scenarios.sessions import SimSessions
 from kvnode.protocol.messages import Condition, Failed
-from kvnode.sim.cases.breaker import Breaker
 from kvnode.sim.cases.case import PlannedFault
 from kvnode.sim.judge.redis import ErrorReply
 from kvnode.sim.world.clock import START, derive, millis, tenths
 from tests.harness.sim.doors import started
+from tests.harness.sim.hardware import HARDWARE_AMOUNTS, OF_CONNECTIONS, break_world
 
 BEGINS_MS, LASTS_MS = 3_000, 16_000
 COVERED_MS, SENTINEL_COVERED_MS, PROBED_MS = 5_000, 10_000, 3_000
@@ -38,9 +38,10 @@ AMOUNTS = {
     "fail-fsync": (0,),
     "bitrot": (0,),
     "kill": (0,),
+    **HARDWARE_AMOUNTS,
 }
-KINDS = [*AMOUNTS, *["delay", "slow-disk"] * 4, *["partition", "drop"] * 2]
-OF_LINKS = ("partition", "delay", "drop", "corrupt", "duplicate", "reorder")
+KINDS = [*AMOUNTS, *["delay", "slow-disk"] * 4, *["partition", "drop"] * 2, *HARDWARE_AMOUNTS]
+OF_LINKS = ("partition", "delay", "drop", "corrupt", "duplicate", "reorder", *OF_CONNECTIONS)
 NOBODY_NAMED = "no node is named"
 KEYS = 3
 """Each request is made for so many keys."""
@@ -65,7 +66,7 @@ class Sickness(NamedTuple):
     @property
     def is_mild(self):
         """Whether it is within the bounds of docs/limits.md "Sick nodes"."""
-        least = {"drop": 30, "corrupt": 30, "delay": 500, "slow-disk": 500}
+        least = {"drop": 30, "corrupt": 30, "delay": 500, "slow-disk": 500, "slow-reads": 500}
         return self.fault.amount < least.get(self.fault.kind, 0)
 
 
@@ -188,6 +189,7 @@ def in_mode(mode):
     ]
 
 
+LARGE_VALUE = "v" * 3_000
 SCRIPT = "return(redis.call('incr',KEYS[1]))"
 EVENTUAL = "KV.MODE eventual"
 REQUESTS: dict[str, Callable[[str], list]] = {
@@ -196,6 +198,8 @@ REQUESTS: dict[str, Callable[[str], list]] = {
     "strong": in_mode("strong"),
     "w=3": lambda key: [native("put", key, "v", w=3)],
     "if absent": lambda key: [native("put", key, "v", mode="strong", condition=Condition.ABSENT)],
+    "large": lambda key: [native("put", key, LARGE_VALUE), native("get", key)],
+    "large SET": lambda key: [redis(f"SET {key} {LARGE_VALUE}"), redis(f"GET {key}")],
     "old key": lambda key: [native("get", f"old:{key[-1]}")],
     "scan": lambda key: [native("scan")],
     "SET": lambda key: [redis(f"SET {key} 1"), redis(f"GET {key}"), redis(f"INCR {key}")],
@@ -293,7 +297,7 @@ class SentinelClient:
 
         if wire is None:
             return on_outcome(NOBODY_NAMED)
-        packet(wire, [f"SET {key} v"], on_outcome)
+        packet(wire, [f"SET {key} {LARGE_VALUE}"], on_outcome)
         return run.after(2_500, lambda: answered or not wire.open or wire.leave())
 
 
@@ -304,7 +308,7 @@ class Run:
         self.world = world = started(seed, nodes=nodes, has_sentinel=lambda _: True)
         world.native = SimSessions(world)
         self.sound, self.pending, self.failed = sound, 0, {}
-        Breaker(world, faults)
+        break_world(world, faults)
         dynamodb("CreateTable", **TABLE)(self, "n1", lambda _: None)
         for number in range(KEYS):
             world.put(f"old:{number}", "v", "")
@@ -318,7 +322,7 @@ class Run:
         self.world.timeline.after(tenths(ms), act, *args)
 
     def keep_busy(self, rng):
-        """Writes that are not judged. They show the nodes their disks."""
+        """Writes that are not judged."""
         if self.elapsed_ms < SENTINEL_COVERED_MS + PROBED_MS:
             redis(f"SET busy:{rng.randrange(100)} v")(self, rng.choice(self.sound), lambda _: None)
             self.after(100, self.keep_busy, rng)
@@ -369,7 +373,8 @@ def judge(seed):
         for n in range(KEYS)
     ]
     sick = Run(seed, nodes, [fault for each in sicknesses for fault in each.faults], sound)
-    sick.keep_busy(derive(seed, "busy"))
+    if seed % 2:  # an idle cluster must find its faults too
+        sick.keep_busy(derive(seed, "busy"))
     sick.send(probes)
     sentinel = SentinelClient(sick)
     sick.finish()

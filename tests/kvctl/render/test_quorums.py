@@ -8,10 +8,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl.facts.blast import blast, loss, reach
-from kvctl.facts.health import joined, set_bits, states, unsure_of
-from kvctl.facts.quorums import Reach, of_cluster, quorums_among, quorums_if_up
+from kvctl.facts.health import joined, states, unsure_of
+from kvctl.facts.quorums import of_cluster, quorums_among, quorums_if_up
 from kvctl.facts.rules import findings
 from kvctl.render.cluster import nodes_view, status_view
+from kvnode.protocol.availability import ReachTable, set_bits
 from kvnode.protocol.faults import Fault
 from kvnode.protocol.messages import ClusterReport, NodeReport
 from kvnode.protocol.ring import Ring, majority
@@ -116,10 +117,10 @@ def test_a_partition_is_lost_or_one_failure_away_or_safe() -> None:
 @given(st.lists(st.integers(1, 63), min_size=6, max_size=6), st.integers(0, 63))
 def test_the_counts_are_those_of_trying_each_failure(reaches: list[int], up: int) -> None:
     """Whoever reaches whom: a partition is one failure away if some node's end takes its quorum."""
-    groups = [Reach(1 << i, reaches[i] & up | 1 << i) for i in set_bits(up)]
+    table = ReachTable({i: reaches[i] & up | 1 << i for i in set_bits(up)})
 
     def lost(gone: int) -> set[int]:
-        left = {set_bits(g.nodes)[0]: g.reach & ~gone for g in groups if not g.nodes & gone}
+        left = {i: mask & ~gone for i, mask in table.reach.items() if not gone >> i & 1}
         return {
             p
             for p, owners in enumerate(SIX.owners)
@@ -128,7 +129,7 @@ def test_the_counts_are_those_of_trying_each_failure(reaches: list[int], up: int
 
     now = lost(0)
     later = [lost(1 << i) - now for i in range(6)]
-    found = quorums_among(SIX, groups)
+    found = quorums_among(SIX, table, table.reach)
     assert set(found.lost_partitions) == now
     assert found.one_failure_away == len(set().union(*later))
     assert found.margin == (SIX.q - len(now) - max(map(len, later))) / SIX.q
