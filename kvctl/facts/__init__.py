@@ -4,6 +4,7 @@ share them.
 health.py        who is up, by what all nodes say of each other. Read this first
 quorums.py       which partitions can be read and written, on which side of a split
 sickness.py      bad links and slow disks, by the nodes' measurements
+refusals.py      the clients that the nodes keep refusing
 rules.py         the rules of `kvctl check`
 diagnosis/       the rules that judge the nodes' history: `kvctl diagnose`, and the notes of `check`
 evidence.py      the measurements that a finding rests on

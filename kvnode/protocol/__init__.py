@@ -22,6 +22,7 @@ faults.py        faults that someone orders inside a node
 spelling.py      how people write times, shares and rates
 wire.py          base and fields that all messages share, and the errors
 causes.py        every cause for which a request fails; `failures.py` has their types
+clientfailures.py  which error replies are failures, and which of those no retry ends
 refusals.py      every reason for which a member refuses another
 rules.py         what each message declares: role, epoch rule, validation
 codec.py         frames: messages to bytes and back

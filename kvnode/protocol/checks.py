@@ -11,7 +11,13 @@ from collections.abc import Iterator, Mapping
 from statistics import median_low
 from typing import NamedTuple
 
-from kvnode.config import CLOCKS_APART_MS, LOG_CHECKPOINT_BYTES, Settings, keystate
+from kvnode.config import (
+    CLOCKS_APART_MS,
+    LOG_CHECKPOINT_BYTES,
+    OVERSIZED_WARN_MS,
+    Settings,
+    keystate,
+)
 from kvnode.protocol.reports import PINNED_WAL, NodeReport
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.shares import rack_limit, replicas, settled, shares
@@ -48,6 +54,11 @@ def deadline_ms(report: NodeReport) -> int:
     values = (each.value for each in report.settings if each.name == "deadline_ms")
     value = next(values, None)
     return value if isinstance(value, int) and value > 0 else DEFAULT_DEADLINE_MS
+
+
+def refuses_large_writes(report: NodeReport) -> bool:
+    """Whether a node has just refused a write for its size."""
+    return any(report.wall_ms - view.last_ms < OVERSIZED_WARN_MS for view in report.oversized)
 
 
 def is_at_rest(ring: Ring) -> bool:

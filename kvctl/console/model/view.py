@@ -24,6 +24,7 @@ from kvctl.facts.handoff import Handoff, handoffs_after
 from kvctl.facts.happenings import identity
 from kvctl.facts.health import DOWN, UP, Held, held, sights
 from kvctl.facts.quorums import Quorums, quorums_of
+from kvctl.facts.refusals import refused_share
 from kvctl.facts.roots import DIFFERING, EQUAL, SINGLE, UNKNOWN
 from kvctl.facts.shape import settled
 from kvctl.facts.sickness import ClusterSickness
@@ -237,7 +238,10 @@ class ClusterView(Struct, frozen=True, kw_only=True):
         recent = [p for p in self.points[-10:] if self.at_ms - p.at_ms < SUCCESS_MS]
         served = sum(point.ops_s or 0 for point in recent)
         requests = served + sum(point.unserved_s or 0 for point in recent)
-        return served / requests if requests >= SUCCESS_REQUESTS_MIN else None
+        accepted = 1 - refused_share(filter(None, self.sample.reports))
+        if requests < SUCCESS_REQUESTS_MIN:
+            return accepted if accepted < 1 else None
+        return accepted * served / requests
 
 
 def node_list(nodes: Iterable[str], separator: str = ",") -> str:

@@ -13,6 +13,7 @@ from kvnode.core.metering.counts import ClientUsage
 from kvnode.core.metering.record import RequestRecord
 from kvnode.protocol.activity import ClientLabel, ProcessPause, SlowRequest
 from kvnode.protocol.history import AskHistory
+from kvnode.protocol.reports import RecentRefusals
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
 
 
@@ -80,6 +81,7 @@ class Instruments:
 
     settings_digest = 0
     """For `Alive.settings`."""
+    refusals = RecentRefusals()
 
     def on_request(self, record: RequestRecord) -> None:
         """A metered request is answered."""

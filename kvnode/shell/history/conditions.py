@@ -41,7 +41,7 @@ def conditions_of(
         NodeCondition.RECOVERING: report.recovering,
         NodeCondition.NO_VOTES: report.voteless or report.holes,
         NodeCondition.MALFORMED_MESSAGES: report.nonsense,
-        NodeCondition.OVERSIZED_WRITES: report.oversized,
+        NodeCondition.OVERSIZED_WRITES: checks.refuses_large_writes(report),
         NodeCondition.PINNED_WAL: checks.pinned_wal_bytes(report),
         NodeCondition.OTHER_SETTINGS: differing_peers,
         NodeCondition.CREDENTIALS: list(checks.credential_problems(report)),

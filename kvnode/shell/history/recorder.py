@@ -27,6 +27,7 @@ from kvnode.fronts.ports.clients import label_of
 from kvnode.protocol import causes, events
 from kvnode.protocol.activity import ClientLabel, ProcessPause, SlowRequest
 from kvnode.protocol.availability import unheard_peers
+from kvnode.protocol.clientfailures import recent_refusals
 from kvnode.protocol.history import AskHistory, HistoryRows
 from kvnode.protocol.measurements import COUNTERS, LinkFigures, NodeSample
 from kvnode.protocol.messages import Failed, NodeReport
@@ -101,6 +102,7 @@ class Recorder(Instruments):
         self._last_spent: dict[tuple[Millis, Millis], TimeSpent] = {}
         self._slow: list[SlowRequest] = []
         self._recent: deque[StoredRecord] = deque(maxlen=config.HISTORY_RECENT_SAMPLES)
+        self._last_samples: deque[NodeSample] = deque(maxlen=config.REFUSAL_SAMPLES)
         self._problems: set[str] = set()
         node.local.activity.instruments = self
         transport.on_failed = self._traffic.on_failed
@@ -257,6 +259,8 @@ class Recorder(Instruments):
             hot_keys=summaries.leading_keys(whole.hot_keys),
             clients=summaries.leading_clients(whole.clients),
         )
+        self._last_samples.append(sample)
+        self.refusals = recent_refusals(self._last_samples)
         self._slow.clear()
         self._took = report.took
         self._until_ms = sample.until_ms

@@ -54,7 +54,7 @@ class TrafficMeter:
 
     def on_failed(self, client: ClientLabel, reply: m.Failed) -> None:
         """A native client gets an error."""
-        if reply.cause not in CAUSES or CAUSES[reply.cause].level == "error":
+        if reply.cause not in CAUSES or CAUSES[reply.cause].level != "info":
             usage = self.usage_of(client)
             usage.errors[reply.error.name.lower()] += 1
             if reply.cause in CAUSES:

@@ -30,6 +30,7 @@ FOUND_AS = {
     "r and w available": "member down",
     "network": "network partition",
     "commits": "slow disk",
+    "refusals": "client errors",
     "sentinel": "network partition",
 }
 """The rules of `kvctl check` outside `CHECKS`, and the rule of `causes.py` that finds each afterwards."""
