@@ -104,6 +104,16 @@ PENDING_BYTES_MAX = 16 * 1024 * 1024
 """Bytes of records in writes that are under way; further writes are refused. Each record is also in
 a memtable, the log and two sockets, so memory grows by about five times this."""
 
+QUEUED_MS, QUEUED_MIN = 700, 8
+"""Requests queue at a node if so many of those that it times have been open for so long, or if it takes half
+that time to read each of its sockets once."""
+
+CROWDED_BUSY, CROWDED_AFTER_MS = 0.6, 1_000
+"""A node limits its clients once requests have queued for so long, and its loop is busy for this share."""
+
+CLIENTS_MIN, CROWD_WAIT_MS = 64, 400
+"""It then lets as many clients wait as it serves in this time, and at least the first number."""
+
 INBOX_MS = 100
 """A node whose inbox has not been empty for so long takes on less: further requests would end too
 late."""

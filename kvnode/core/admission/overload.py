@@ -28,6 +28,7 @@ from kvnode import config
 from kvnode.core.requests.writer import Writer
 from kvnode.core.state.local import Local
 from kvnode.protocol import causes, events
+from kvnode.protocol.failures import Failure
 from kvnode.protocol.messages import Failed, Get, Put
 from kvnode.protocol.transactions import ENDINGS
 from kvnode.protocol.types import Address, Millis
@@ -114,8 +115,13 @@ class Overload:
 
     def refuse(self, client: Address, ask: Any) -> None:
         """Tell a client that there is too much, of its own or of others, for this request."""
-        local = self._local
-        local.counters["refused_overloaded"] += 1
-        tried = type(ask) is Put and ask.retry  # this try left no trace, but one before it may have
-        failed = Failed.of(causes.TOO_BUSY(), ask.rid, local.routes.epoch, maybe_applied=tried)
-        local.outbox.send(client, failed)
+        refuse_overloaded(self._local, client, ask, causes.TOO_BUSY())
+
+
+def refuse_overloaded(local: Local, client: Address, request: Any, failure: Failure) -> None:
+    """Refuse a request that has not begun. An earlier attempt at it may have."""
+    local.counters["refused_overloaded"] += 1
+    tried = type(request) is Put and request.retry
+    local.outbox.send(
+        client, Failed.of(failure, request.rid, local.routes.epoch, maybe_applied=tried)
+    )

@@ -13,6 +13,8 @@ from kvnode.protocol.messages import Get, Put, Scan, Transact
 
 DOOR_PREFIX = b"front:"
 """What the names of the clients of protocol ports begin with. Their connections count for them."""
+SHARED_CLIENT = DOOR_PREFIX + b"0"
+"""The name under which the lone commands of all connections are asked, one list in each turn."""
 NATIVE_NAMES: dict[type, str] = {Get: "get", Put: "put", Transact: "transaction", Scan: "scan"}
 """The other native messages observe or administer the cluster."""
 UNKNOWN_COMMAND = "unknown"

@@ -60,7 +60,7 @@ class Budget:
         self.limited = False
         """Whether background work has less than all of the time."""
         self._load = 0.0
-        self._busy = 0.0
+        self.busy = 0.0
         """The shares of the time that the loop spends on clients, and on anything."""
         self._demands: dict[Background, Demand] = {}
         self._slice_began: Millis = 0.0
@@ -109,7 +109,7 @@ class Budget:
             return 1.0
         self._demand(task).on_thread = True
         threads = sum(other for other, demand in self._demands.items() if demand.on_thread)
-        unused = self.total - max(0.0, self._busy - self._load)
+        unused = self.total - max(0.0, self.busy - self._load)
         return task * max(self.total / sum(self._demands), unused / threads)
 
     def _demand(self, task: Background) -> Demand:
@@ -143,7 +143,7 @@ class Budget:
     def _measure_load(self, lasted: Millis) -> None:
         """Only a slice in which no task ran in the loop shows what the clients need."""
         window = config.BUDGET_LOAD_WINDOW_MS
-        self._busy = (self._busy * window + self.busy_us / 1_000) / (window + lasted)
+        self.busy = (self.busy * window + self.busy_us / 1_000) / (window + lasted)
         if not any(demand.running for demand in self._demands.values()):
             self._load = (self._load * window + self.busy_us / 1_000) / (window + lasted)
 

@@ -83,7 +83,7 @@ class Ports:
         )
         self._stalls = PortStalls(local.abandoned, connections, listeners, overdue, withholding)
         self._sender = sender = ReplySender(buffers, watcher, connections, closing)
-        self._reader = SocketReader(sockets, connections, listeners, overdue, sender)
+        self._reader = SocketReader(local, sockets, connections, listeners, overdue, sender)
         self._subscribers = SubscriberLimits(buffers, watcher, connections, closing, overdue)
         self._lone = LoneCommands(watcher, connections, overdue, sender)
         self._flow = CommandFlow(

@@ -7,6 +7,7 @@ overdue time (`overdue.py`). Never: parses, or goes on beyond `TURN_FRAMES_MAX` 
 from __future__ import annotations
 
 from kvnode import config
+from kvnode.core.state.local import Local
 from kvnode.fronts.ports.accepting import PortListeners
 from kvnode.fronts.ports.clients import (
     IN,
@@ -26,12 +27,14 @@ class SocketReader:
 
     def __init__(
         self,
+        local: Local,
         sockets: Sockets,
         connections: OpenConnections,
         listeners: PortListeners,
         overdue: OverdueInput,
         sender: ReplySender,
     ) -> None:
+        self._local = local
         self._sockets = sockets
         self._connections = connections
         self._listeners = listeners
@@ -54,6 +57,8 @@ class SocketReader:
             self._selected_at = now
         ready, arrived = self._selected or self._sockets.ready(), []
         waited_ms = now - self._selected_at
+        if waited_ms and 2 * waited_ms > config.QUEUED_MS:
+            self._local.sockets_queue_until = now + waited_ms
         self._selected = ready[config.TURN_FRAMES_MAX :]
         room = config.TURN_BYTES_MAX
         for client, events in ready[: config.TURN_FRAMES_MAX]:
