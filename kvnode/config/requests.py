@@ -108,10 +108,14 @@ QUEUED_MS, QUEUED_MIN = 700, 8
 """Requests queue at a node if so many of those that it times have been open for so long, or if it takes half
 that time to read each of its sockets once."""
 
-CROWDED_BUSY, CROWDED_AFTER_MS = 0.6, 1_000
-"""A node limits its clients once requests have queued for so long, and its loop is busy for this share."""
+CROWDED_BUSY, CROWDED_LOOKS, CROWDED_FOR_MS = 0.6, 3, 1_000
+"""A node limits its clients if its loop is busy for this share, and requests queue at more than so many looks
+in a row. It ends that once it has refused nobody for this time."""
 
-CLIENTS_MIN, CROWD_WAIT_MS = 64, 400
+REFUSAL_HELD_MS = 1_200
+"""How long it holds back a refusal, while it would spend more time on refusals than on requests."""
+
+CLIENTS_MIN, CROWD_WAIT_MS = 48, 250
 """It then lets as many clients wait as it serves in this time, and at least the first number."""
 
 INBOX_MS = 100

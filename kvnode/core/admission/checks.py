@@ -14,7 +14,6 @@ from enum import Enum, auto
 from typing import Any
 
 from kvnode.core.admission.cachewrites import cache_refusal
-from kvnode.core.admission.crowding import Crowding
 from kvnode.core.admission.diskfull import disk_problem, has_other_owner
 from kvnode.core.admission.overload import Overload
 from kvnode.core.admission.stopping import Stopping
@@ -53,14 +52,12 @@ class Admission:
         self._begin = begin
         self._forward = forward
         self.overload = overload
-        self.crowding = Crowding(local)
         self.held = HeldRequests(local)
         self.stopping: Stopping | None = None
         """Set by the driver once this node is to stop."""
         checks: list[tuple[Stage, Check]] = [
             (Stage.ARRIVAL, self._stopping_takes),
             (Stage.ARRIVAL, self.held.takes),
-            (Stage.ARRIVAL, self.crowding.takes),
             (Stage.BEGIN, self._overload_takes),
             (Stage.BEGIN, self._cache_takes),
             (Stage.BEGIN, self._full_disk_takes),

@@ -1,30 +1,33 @@
 """Crowding: how many clients may wait at this node, if there are too many for each to be answered in time.
 
-Promises: a client beyond that is refused at once, and leaves no trace. One that has a request under way is not
-refused here: `overload.py` shares the room among those. Never: refuses while the node has time to spare, so a
-slow disk or a dead owner is no crowd; counts anything in good times. Input: arriving requests, ticks.
+Promises: a client beyond that is refused, and its request leaves no trace. One that has a request under way is
+not refused here: `overload.py` shares the room among those. Never: refuses while the node has time to spare, so
+a slow disk or a dead owner is no crowd; counts anything in good times. Input: arriving requests, ticks.
 
-    calm ── busy, and requests queue, for `CROWDED_AFTER_MS` ──► crowded: `CLIENTS_MIN` may wait at first, and
-         ◄── nobody was refused for as long ────────────────────  then as many as are served in `CROWD_WAIT_MS`
+    calm ── busy, and requests queue, at `CROWDED_LOOKS` in a row ──► crowded: `CLIENTS_MIN` may wait at first,
+         ◄── nobody was refused for `CROWDED_FOR_MS` ───────────────  then as many as `CROWD_WAIT_MS` serve
 
 By Little's law, that many wait for about that time. Without a limit, work on requests that nobody waits for any
-more takes the place of all other work.
+more takes the place of all other work. So would the refusals, because a refused client asks again, and to read
+a command costs a fifth of serving it. So beyond one refusal for two admissions, the reply is held back.
 """
 
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 from typing import Any
 
 from kvnode import config
 from kvnode.core.admission.overload import refuse_overloaded
 from kvnode.core.metering.activity import REQUESTS
 from kvnode.core.metering.counts import SHARED_CLIENT
+from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.local import Local
 from kvnode.protocol import causes, events
 from kvnode.protocol.types import Address, Millis
 
-LOOKS = config.CROWDED_AFTER_MS // config.INBOX_MS
+TOO_MANY_CLIENTS = causes.TOO_MANY_CLIENTS()
 
 
 class Crowding:
@@ -42,14 +45,31 @@ class Crowding:
         self._waiting = 0
         """The clients with an open request at the last count, and those let in since."""
         self._counted_at: Millis = 0
-        self._admitted: deque[int] = deque([0], maxlen=LOOKS)
+        self._admitted: deque[int] = deque([0], maxlen=config.CROWDED_FOR_MS // config.INBOX_MS)
         """The clients that were let in after each of the last looks."""
         self._refused_at: Millis = 0
         """0 if nobody was refused since it became crowded."""
         self._crowded_at: Millis = 0
+        self._prompt_refusals = 0
+        """How many more may leave at once until the next look."""
+        self._held: deque[tuple[Millis, Address, Any]] = deque()
+        """The other refusals, and when each is due."""
+
+    @property
+    def busy(self) -> bool:
+        """Whether a client waits for its refusal."""
+        return bool(self._held)
+
+    @property
+    def wake_at(self) -> Millis:
+        """When the next one is due."""
+        return self._held[0][0] if self._held else NO_TIMER
 
     def on_tick(self, now: Millis) -> None:
         """Look whether requests queue, and adjust the limit."""
+        while self._held and self._held[0][0] <= now:
+            _, client, request = self._held.popleft()
+            self._reply(client, request)
         if now < self._next_look:
             return
         self._next_look = now + config.INBOX_MS
@@ -58,7 +78,7 @@ class Crowding:
             self._adjust(now, is_busy=is_busy)
         elif not (is_busy and (self._sockets_queue(now) or self._requests_queue(now))):
             self._queued_looks = 0
-        elif self._queued_looks < LOOKS:
+        elif self._queued_looks < config.CROWDED_LOOKS:
             self._queued_looks += 1
         else:
             self.is_crowded = True
@@ -77,6 +97,7 @@ class Crowding:
         served = (
             sum(self._admitted) * config.CROWD_WAIT_MS // (len(self._admitted) * config.INBOX_MS)
         )
+        self._prompt_refusals = 1 + self._admitted[-1] // 2
         self._admitted.append(0)
         limit = self._limit * 5 // 4
         if self._sockets_queue(now):  # those wait where no count sees them
@@ -84,17 +105,18 @@ class Crowding:
         elif is_busy:
             limit = min(limit, served)
         self._limit = max(config.CLIENTS_MIN, min(limit, config.PENDING_MAX))
-        if now - max(self._crowded_at, self._refused_at) >= config.CROWDED_AFTER_MS:
+        if now - max(self._crowded_at, self._refused_at) >= config.CROWDED_FOR_MS:
             if self._refused_at:
                 self._local.event(events.OVERLOAD_ENDED())
             self.is_crowded = False
             self._queued_looks = 0
             self._refused_at = 0
 
-    def takes(self, sender: Address, request: Any) -> bool:
-        """Refuse a request of a client that finds too many others waiting."""
-        if not self.is_crowded or isinstance(sender, str):
-            return False
+    def admit(self, sender: Address, requests: Sequence[Any]) -> list[Any]:
+        """While it is crowded: those of a client's requests that do not find too many others waiting."""
+        return [request for request in requests if not self._takes(sender, request)]
+
+    def _takes(self, sender: Address, request: Any) -> bool:
         if type(request) not in REQUESTS and not hasattr(request, "operation"):
             return False
         local = self._local
@@ -102,15 +124,28 @@ class Crowding:
             if self._waiting >= self._limit and self._counted_at != local.now:
                 self._count()
             if self._waiting >= self._limit:
-                if not self._refused_at:
-                    local.event(events.OVERLOADED(ms=config.QUEUED_MS))
-                self._refused_at = local.now
-                refuse_overloaded(local, sender, request, causes.TOO_MANY_CLIENTS())
+                self._refuse(sender, request)
                 return True
             self._waiting += 1
             self._admitted[-1] += 1
         self._open[sender][request.rid] = local.now, request, None
         return False
+
+    def _refuse(self, client: Address, request: Any) -> None:
+        local = self._local
+        if not self._refused_at:
+            local.event(events.OVERLOADED(ms=config.QUEUED_MS))
+        self._refused_at = local.now
+        self._prompt_refusals -= 1
+        is_hurried = 0 < getattr(request, "timeout_ms", 0) <= config.REFUSAL_HELD_MS
+        if self._prompt_refusals >= 0 or is_hurried:
+            self._reply(client, request)
+        else:
+            self._held.append((local.now + config.REFUSAL_HELD_MS, client, request))
+
+    def _reply(self, client: Address, request: Any) -> None:
+        self._local.activity.expect(client, [request])
+        refuse_overloaded(self._local, client, request, TOO_MANY_CLIENTS)
 
     def _count(self) -> None:
         """Each lone command of a protocol port is that of another client."""

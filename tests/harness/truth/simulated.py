@@ -2,6 +2,8 @@
 
 A seed injects one or two faults. Five seconds later it gathers the nodes' reports, and sends gets and
 puts to every partition: with the Python client, and through the node that the Sentinel ports name.
+Every other seed has no writes before that. The same requests judge the metric of each node, and a last part
+stops a node that `can-stop` and the dry run allow to stop.
 Nothing here knows how the verdict is made. Run seeds with `python -m tests.harness.truth.simulated 1..100`.
 """
 
@@ -15,20 +17,30 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from kvctl.facts.health import joined
+from kvctl.facts.blast import loss
+from kvctl.facts.health import joined, unsure_of
 from kvctl.facts.quorums import of_cluster
 from kvctl.facts.rules import OK, findings
+from kvctl.facts.sickness import sickness_of
+from kvctl.facts.stopping import stop_problem
 from kvctl.scenarios.sessions import SimSessions
+from kvnode.protocol.availability import unserved_at
 from kvnode.protocol.faultkinds import LINKS, FaultLayer, kinds_in
 from kvnode.protocol.reports import DoorView
 from kvnode.protocol.requests import Status
 from kvnode.protocol.ring import partition_of
-from kvnode.sim.cases.breaker import Breaker
 from kvnode.sim.cases.case import PlannedFault
 from kvnode.sim.judge.redis import NO_REPLY, ErrorReply
 from kvnode.sim.world.clock import START, derive, millis, tenths
 from tests.harness.sim.doors import started
-from tests.harness.sim.sickness import Sickness, native
+from tests.harness.sim.hardware import (
+    HARDWARE_AMOUNTS,
+    OF_CONNECTIONS,
+    SLOW_SYNC_MS,
+    break_world,
+    links_of,
+)
+from tests.harness.sim.sickness import LARGE_VALUE, Sickness, native
 from tests.harness.truth.requests import (
     FAILS,
     NO_CLAIM,
@@ -38,7 +50,9 @@ from tests.harness.truth.requests import (
     false_claims,
 )
 
-KINDS = kinds_in(*set(FaultLayer) - {FaultLayer.TABLES})
+NEW_DISK = "new-disk"
+"""A node is wiped, and starts again at once."""
+KINDS = (*kinds_in(*set(FaultLayer) - {FaultLayer.TABLES}), *HARDWARE_AMOUNTS, NEW_DISK)
 PAIRS = list(combinations_with_replacement(KINDS, 2))
 AMOUNTS = {
     "delay": (200, 700, 1_200, 3_000, 5_000, 30_000),
@@ -48,9 +62,12 @@ AMOUNTS = {
     "reorder": (50,),
     "slow-disk": (200, 1_000, 3_000, 8_000, 60_000),
     "skew": (-3_600_000, 5_000, 3_600_000),
+    **HARDWARE_AMOUNTS,
 }
-GREY = ("partition", "delay", "drop", "slow-disk", "kill")
+GREY = ("partition", "delay", "drop", "slow-disk", "kill", "large-packets", "dead-data", NEW_DISK)
 """Pairs of these cost quorums in the least obvious ways, so every other seed draws one."""
+MEASURED_LOSSES = ("kill", "dead-data", "large-packets")
+"""A dry run must see these without being told of them."""
 BEGINS_MS, COVERED_MS, LASTS_MS = 3_000, 5_000, 60_000
 SENT_OVER_MS = 500
 PARTITIONS = 32
@@ -60,11 +77,12 @@ PUTS = ("quorum put", "strong put", "eventual put", "SET")
 
 def draw_fault(rng, kind, node, names):
     amount = rng.choice(AMOUNTS.get(kind, (0,)))
-    lasts_ms = 500 if kind == "restart" else LASTS_MS
+    lasts_ms = 500 if kind in ("restart", NEW_DISK) else LASTS_MS
+    kind = "wipe" if kind == NEW_DISK else kind
     fault = PlannedFault(
         at_ms=BEGINS_MS, lasts_ms=lasts_ms, kind=kind, nodes=(node,), amount=amount
     )
-    if kind not in LINKS:
+    if kind not in (*LINKS, *OF_CONNECTIONS):
         return fault
     others = [name for name in names if name != node]
     peers = tuple(sorted(rng.sample(others, rng.choice((1, 1, 2, len(others))))))
@@ -74,6 +92,8 @@ def draw_fault(rng, kind, node, names):
 
 def struck_links(fault):
     """The sender and the receiver of each direction that a fault is on."""
+    if fault.kind in OF_CONNECTIONS:
+        return links_of(fault)
     links = {(sender, receiver) for sender in fault.nodes for receiver in fault.others}
     if fault.kind == "partition" and not fault.one_way:
         links |= {(receiver, sender) for sender, receiver in links}
@@ -93,7 +113,9 @@ def redis_set(key):
             is_refused = reply is NO_REPLY or isinstance(reply, ErrorReply)
             then(str(reply) if is_refused else None)
 
-        run.world.node(via).door.connect().send([(b"SET", key.encode(), b"v")], on_reply)
+        run.world.node(via).door.connect().send(
+            [(b"SET", key.encode(), LARGE_VALUE.encode())], on_reply
+        )
 
     return send
 
@@ -104,8 +126,8 @@ class Run:
     def __init__(self, seed, nodes, faults):
         self.world = world = started(seed, nodes=nodes, q=PARTITIONS, has_sentinel=lambda _: True)
         world.native = SimSessions(world)
-        self._rng, self._is_busy = derive(seed, "requests"), True
-        Breaker(world, faults)
+        self.rng, self._is_busy = derive(seed, "requests"), bool(seed % 4 < 2)
+        break_world(world, faults)
         for partition in range(world.ring.q):
             for mode in ("quorum", "strong"):
                 world.put(key_in(partition, f"old {mode}"), "v", "", mode=mode)
@@ -113,9 +135,9 @@ class Run:
         world.run(millis(START) + BEGINS_MS + COVERED_MS - world.now_ms)
 
     def _keep_busy(self):
-        """Writes that are not judged. They show the nodes their disks."""
+        """Writes that are not judged."""
         if self._is_busy:
-            key = f"busy:{self._rng.randrange(1_000)}"
+            key = f"busy:{self.rng.randrange(1_000)}"
             self.world.put(key, "v", "", client="busy")
             self.world.timeline.after(tenths(100), self._keep_busy)
 
@@ -150,7 +172,7 @@ class Run:
     def send(self, named):
         """Send each kind of request to each partition. Returns their errors, once they have ended."""
         requests = {
-            "quorum put": lambda key: native("put", key, "v", mode="quorum"),
+            "quorum put": lambda key: native("put", key, LARGE_VALUE, mode="quorum"),
             "strong put": lambda key: native("put", key, "v", mode="strong"),
             "eventual put": lambda key: native("put", key, "v"),
             "old quorum": lambda key: native("get", key, mode="quorum"),
@@ -162,7 +184,7 @@ class Run:
         for kind, partition in errors:
             send = requests[kind](key_in(partition, kind))
             note = partial(errors.__setitem__, (kind, partition))
-            after = tenths(self._rng.uniform(0, SENT_OVER_MS))
+            after = tenths(self.rng.uniform(0, SENT_OVER_MS))
             self.world.timeline.after(after, send, self, named, note)
         return errors
 
@@ -199,20 +221,63 @@ def wrong_culprits(cluster, faults):
         named |= {link.ends, link.ends[::-1]} if link.both_ways else {link.ends}
     for sender, receiver in named - struck:
         yield f"the link from {sender} to {receiver} is blamed, and has no fault"
-    slow = {fault.nodes[0]: fault.amount for fault in faults if fault.kind == "slow-disk"}
+    slow = {fault.nodes[0]: fault.amount for fault in faults if fault.kind.startswith("slow-")}
+    slow |= {fault.nodes[0]: SLOW_SYNC_MS for fault in faults if fault.kind.endswith("syncs")}
     disks = {disk.node for disk in quorums.sickness.disks}
     for node in disks - slow.keys():
         yield f"the disk of {node} is blamed, and has no fault"
     for node in {node for node in answering & slow.keys() if slow[node] >= 3_000} - disks:
         yield f"the disk of {node} hangs, and is not named"
     for fault in faults:
-        if fault.kind == "partition" or (fault.kind in ("drop", "corrupt") and fault.amount == 100):
+        is_total = fault.kind in ("drop", "corrupt") and fault.amount == 100
+        if is_total or fault.kind in ("partition", "dead-data", "large-packets"):
             for link in struck_links(fault) - named:
                 if answering.issuperset(link):
                     yield f"the link from {link[0]} to {link[1]} is dead, and is not named"
     states = {finding.rule: finding.state for finding in findings(cluster)}
     if (named and states["network"] == OK) or (disks and states["commits"] == OK):
         yield "check passes a link or a disk that the verdict names"
+
+
+def metrics_of(cluster):
+    """The partitions that the metric of each node counts."""
+    return [set(unserved_at(cluster.ring, report)) for report in cluster.reports if report]
+
+
+def false_metrics(looks, outcomes):
+    """Some node counts each partition whose puts fail as the verdict says. One that all count has no quorum."""
+    metrics = [metrics_of(cluster) for cluster in looks]
+    by_any = set().union(*(counted for each in metrics for counted in each))
+    by_all = set.intersection(*(counted for each in metrics for counted in each))
+    puts = [outcome for outcome in outcomes if outcome.kind == "quorum put"]
+    if missed := {put.partition for put in puts if put.claim == FAILS and put.error} - by_any:
+        yield f"puts fail in the partitions {sorted(missed)}, and no node's metric counts them"
+    counted = [put._replace(kind="by the metrics, a put", claim=FAILS) for put in puts]
+    yield from false_claims(put for put in counted if put.partition in by_all)
+
+
+def false_permissions(run, faults, outcomes):
+    """Stop a node that `can-stop` or the dry run lets stop. The puts that worked must still work."""
+    cluster, world = run.look(), run.world
+    up = [report.id for report in cluster.reports if report]
+    unsure, sickness = unsure_of(cluster), sickness_of(cluster.reports)
+    sound = [name for name in up if all(name not in fault.nodes for fault in faults)]
+    allowed = [name for name in sound if not stop_problem(cluster, [name])]
+    if not of_cluster(cluster).split and all(fault.kind in MEASURED_LOSSES for fault in faults):
+        allowed += [
+            name for name in sound if not loss(cluster.ring, up, [], [name], unsure, sickness).risk
+        ]
+    if not allowed:
+        return
+    world.crash(stopped := run.rng.choice(allowed))
+    world.run(COVERED_MS)
+    errors = run.send("")
+    world.run(SENT_OVER_MS + 5_000)
+    yield from false_claims(
+        put._replace(kind=f"without {stopped}, a put", error=errors[put.kind, put.partition])
+        for put in outcomes
+        if put.kind == "quorum put" and put.claim == WORKS and not put.error
+    )
 
 
 class Verdict(NamedTuple):
@@ -241,6 +306,8 @@ def judge_faults(seed, nodes, faults):
             claim = NO_CLAIM
         outcomes.append(Outcome(kind, claim, partition, error))
     falsehoods = [*false_claims(outcomes), *wrong_culprits(during, faults)]
+    falsehoods += false_metrics((before, during), outcomes)
+    falsehoods += false_permissions(run, faults, outcomes)
     counts = claim_counts(outcomes)
     counts["through the named node"] = sum(
         o.kind == "SET" and o.claim != NO_CLAIM for o in outcomes
