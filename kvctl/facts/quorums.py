@@ -274,9 +274,13 @@ def _with_costs(ring: Ring, sound: ReachTable, full: int, quorums: Quorums) -> Q
                 bridged |= partitions
         elif named is not None and named in sound.reach and not table.serves(named, state):
             lost_to_named |= partitions
+    # The other owners may differ there, and a read would have to write.
+    refilling = {p for p, owners in enumerate(ring.owners) if mask_of(owners) & sound.abstaining}
     return replace(
         quorums,
-        readable=lost - _lost(ring, ClusterSickness(sickness.links).hinder(ring, sound)),
+        readable=lost
+        - _lost(ring, ClusterSickness(sickness.links).hinder(ring, sound))
+        - refilling,
         bridged=frozenset(bridged),
         unreliable=_lost(ring, sickness.hinder(ring, sound, also_slow=True)) - lost,
         without_puts=frozenset(without_puts),

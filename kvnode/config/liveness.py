@@ -19,9 +19,6 @@ DIRECT_BEATS_MAX = 32
 REST_AFTER_MS = 5_000
 """A node without requests, writes and events for so long sends its heartbeats together with its peers."""
 
-REST_MEMBERS_MAX = 9
-"""Larger clusters do not rest: the probes of their round trips would wait behind too many heartbeats."""
-
 GOSSIP_MS = 1_000
 """How often a node sends its table of members to others."""
 

@@ -105,8 +105,11 @@ PENDING_BYTES_MAX = 16 * 1024 * 1024
 a memtable, the log and two sockets, so memory grows by about five times this."""
 
 QUEUED_MS, QUEUED_MIN = 700, 8
-"""Requests queue at a node if so many of those that it times have been open for so long, or if it takes half
-that time to read each of its sockets once."""
+"""Requests queue at a node if so many of those that it times have been open for so long."""
+
+SOCKETS_QUEUED_MS = 1_200
+"""They also do if it takes so long to read each of its sockets once. To refuse a cheap command sooner would
+cost as much as to serve it."""
 
 CROWDED_BUSY, CROWDED_LOOKS, CROWDED_FOR_MS = 0.6, 3, 1_000
 """A node limits its clients if its loop is busy for this share, and requests queue at more than so many looks

@@ -50,6 +50,7 @@ class Crowding:
         self._refused_at: Millis = 0
         """0 if nobody was refused since it became crowded."""
         self._crowded_at: Millis = 0
+        self._skips_next = False
         self._prompt_refusals = 0
         """How many more may leave at once until the next look."""
         self._held: deque[tuple[Millis, Address, Any]] = deque()
@@ -100,9 +101,7 @@ class Crowding:
         self._prompt_refusals = 1 + self._admitted[-1] // 2
         self._admitted.append(0)
         limit = self._limit * 5 // 4
-        if self._sockets_queue(now):  # those wait where no count sees them
-            limit = self._limit * 3 // 4
-        elif is_busy:
+        if is_busy:
             limit = min(limit, served)
         self._limit = max(config.CLIENTS_MIN, min(limit, config.PENDING_MAX))
         if now - max(self._crowded_at, self._refused_at) >= config.CROWDED_FOR_MS:
@@ -121,15 +120,24 @@ class Crowding:
             return False
         local = self._local
         if sender == SHARED_CLIENT or not self._open.get(sender):
-            if self._waiting >= self._limit and self._counted_at != local.now:
-                self._count()
-            if self._waiting >= self._limit:
+            if not self._has_room():
                 self._refuse(sender, request)
                 return True
             self._waiting += 1
             self._admitted[-1] += 1
         self._open[sender][request.rid] = local.now, request, None
         return False
+
+    def _has_room(self) -> bool:
+        """Whether one more client may wait. Those in the sockets are not counted, so every other one must go."""
+        now = self._local.now
+        if self._sockets_queue(now):
+            self._skips_next = not self._skips_next
+            if self._skips_next:
+                return False
+        if self._waiting >= self._limit and self._counted_at != now:
+            self._count()
+        return self._waiting < self._limit
 
     def _refuse(self, client: Address, request: Any) -> None:
         local = self._local

@@ -57,8 +57,7 @@ class Rest:
         self._keys_written = False
         self._counts = counts
         was_resting = self.resting
-        is_idle = local.now - self._active_at >= config.REST_AFTER_MS
-        self.resting = is_idle and len(members) <= config.REST_MEMBERS_MAX
+        self.resting = local.now - self._active_at >= config.REST_AFTER_MS
         if was_resting and not self.resting:
             return local.now + period * (members.index(local.me) + 1) / len(members)
         return self.next_due(period)

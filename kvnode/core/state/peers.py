@@ -25,6 +25,7 @@ class Peers:
     __slots__ = (
         "_avoid_ms",
         "_cut_off",
+        "abstaining",
         "avoided",
         "excused_at",
         "full",
@@ -54,6 +55,8 @@ class Peers:
         """When this node last stood still or did not read. No peer is blamed for an earlier request."""
         self.full: set[NodeId] = set()
         """Peers whose disks are full, as they said last."""
+        self.abstaining: set[NodeId] = set()
+        """Peers that cast no ballot in some partitions, as they said last."""
         self.stopping: set[NodeId] = set()
         """Peers that have announced a stop, until their next boot."""
         self.ranking: Ranking[NodeId] = Ranking()

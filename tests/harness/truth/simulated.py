@@ -2,7 +2,7 @@
 
 A seed injects one or two faults. Five seconds later it gathers the nodes' reports, and sends gets and
 puts to every partition: with the Python client, and through the node that the Sentinel ports name.
-Every other seed has no writes before that. The same requests judge the metric of each node, and a last part
+Half of the seeds have no writes before that. The same requests judge the metric of each node, and a last part
 stops a node that `can-stop` and the dry run allow to stop.
 Nothing here knows how the verdict is made. Run seeds with `python -m tests.harness.truth.simulated 1..100`.
 """
@@ -24,7 +24,7 @@ from kvctl.facts.rules import OK, findings
 from kvctl.facts.sickness import sickness_of
 from kvctl.facts.stopping import stop_problem
 from kvctl.scenarios.sessions import SimSessions
-from kvnode.protocol.availability import unserved_at
+from kvnode.protocol.availability import is_abstaining, unserved_at
 from kvnode.protocol.faultkinds import LINKS, FaultLayer, kinds_in
 from kvnode.protocol.reports import DoorView
 from kvnode.protocol.requests import Status
@@ -52,7 +52,8 @@ from tests.harness.truth.requests import (
 
 NEW_DISK = "new-disk"
 """A node is wiped, and starts again at once."""
-KINDS = (*kinds_in(*set(FaultLayer) - {FaultLayer.TABLES}), *HARDWARE_AMOUNTS, NEW_DISK)
+INJECTED = kinds_in(*set(FaultLayer) - {FaultLayer.TABLES})
+KINDS = (*INJECTED, *HARDWARE_AMOUNTS, NEW_DISK)
 PAIRS = list(combinations_with_replacement(KINDS, 2))
 AMOUNTS = {
     "delay": (200, 700, 1_200, 3_000, 5_000, 30_000),
@@ -64,7 +65,8 @@ AMOUNTS = {
     "skew": (-3_600_000, 5_000, 3_600_000),
     **HARDWARE_AMOUNTS,
 }
-GREY = ("partition", "delay", "drop", "slow-disk", "kill", "large-packets", "dead-data", NEW_DISK)
+INJECTED_GREY = ("partition", "delay", "drop", "slow-disk", "kill")
+GREY = (*INJECTED_GREY, "large-packets", "dead-data", NEW_DISK)
 """Pairs of these cost quorums in the least obvious ways, so every other seed draws one."""
 MEASURED_LOSSES = ("kill", "dead-data", "large-packets")
 """A dry run must see these without being told of them."""
@@ -195,6 +197,9 @@ def claim_of(cluster, quorums, kind, partition):
     owners = cluster.ring.owners[partition]
     if kind in PUTS and any(r and r.disk_full for r in (cluster.reports[i] for i in owners)):
         return NO_CLAIM
+    is_refilling = any(r and is_abstaining(r) for r in (cluster.reports[i] for i in owners))
+    if is_lost and is_refilling and kind != "strong put":
+        return NO_CLAIM  # such an owner takes writes, and may hold some keys again
     if kind == "eventual put":
         if not quorums.writable or partition in quorums.without_puts:
             return FAILS
@@ -219,7 +224,10 @@ def wrong_culprits(cluster, faults):
     named = set()
     for link in (*quorums.sickness.links, *quorums.cut.links):
         named |= {link.ends, link.ends[::-1]} if link.both_ways else {link.ends}
-    for sender, receiver in named - struck:
+    restarted = {fault.nodes[0] for fault in faults if fault.lasts_ms < LASTS_MS}
+    # Only a clock offset from the time before a delay tells its direction.
+    undirected = {link[::-1] for link in struck if restarted.intersection(link)}
+    for sender, receiver in named - struck - undirected:
         yield f"the link from {sender} to {receiver} is blamed, and has no fault"
     slow = {fault.nodes[0]: fault.amount for fault in faults if fault.kind.startswith("slow-")}
     slow |= {fault.nodes[0]: SLOW_SYNC_MS for fault in faults if fault.kind.endswith("syncs")}
@@ -249,10 +257,14 @@ def false_metrics(looks, outcomes):
     metrics = [metrics_of(cluster) for cluster in looks]
     by_any = set().union(*(counted for each in metrics for counted in each))
     by_all = set.intersection(*(counted for each in metrics for counted in each))
-    puts = [outcome for outcome in outcomes if outcome.kind == "quorum put"]
+    puts = [outcome for outcome in outcomes if outcome.kind == "strong put"]
     if missed := {put.partition for put in puts if put.claim == FAILS and put.error} - by_any:
         yield f"puts fail in the partitions {sorted(missed)}, and no node's metric counts them"
-    counted = [put._replace(kind="by the metrics, a put", claim=FAILS) for put in puts]
+    counted = [
+        put._replace(kind="by the metrics, a put", claim=FAILS)
+        for put in puts
+        if put.claim != NO_CLAIM
+    ]
     yield from false_claims(put for put in counted if put.partition in by_all)
 
 
