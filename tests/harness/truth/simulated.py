@@ -2,8 +2,9 @@
 
 A seed injects one or two faults. Five seconds later it gathers the nodes' reports, and sends gets and
 puts to every partition: with the Python client, and through the node that the Sentinel ports name.
-Half of the seeds have no writes before that. The same requests judge the metric of each node, and a last part
-stops a node that `can-stop` and the dry run allow to stop.
+Half of the seeds have no writes before that, and wait for the test of an idle disk.
+The same requests judge the metric of each node. A last part stops a node
+that `can-stop` and the dry run allow to stop.
 Nothing here knows how the verdict is made. Run seeds with `python -m tests.harness.truth.simulated 1..100`.
 """
 
@@ -24,6 +25,7 @@ from kvctl.facts.rules import OK, findings
 from kvctl.facts.sickness import sickness_of
 from kvctl.facts.stopping import stop_problem
 from kvctl.scenarios.sessions import SimSessions
+from kvnode.config import DISK_TEST_MS
 from kvnode.protocol.availability import is_abstaining, unserved_at
 from kvnode.protocol.faultkinds import LINKS, FaultLayer, kinds_in
 from kvnode.protocol.reports import DoorView
@@ -134,7 +136,8 @@ class Run:
             for mode in ("quorum", "strong"):
                 world.put(key_in(partition, f"old {mode}"), "v", "", mode=mode)
         self._keep_busy()
-        world.run(millis(START) + BEGINS_MS + COVERED_MS - world.now_ms)
+        covered_ms = COVERED_MS if self._is_busy else COVERED_MS + DISK_TEST_MS
+        world.run(millis(START) + BEGINS_MS + covered_ms - world.now_ms)
 
     def _keep_busy(self):
         """Writes that are not judged."""
