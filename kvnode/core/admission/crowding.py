@@ -87,7 +87,7 @@ class Crowding:
             self._limit = config.CLIENTS_MIN
 
     def _sockets_queue(self, now: Millis) -> bool:
-        return now < self._local.sockets_queue_until
+        return now < self._local.activity.sockets_queue_until
 
     def _requests_queue(self, now: Millis) -> bool:
         long_ago = now - config.QUEUED_MS

@@ -53,6 +53,8 @@ class Activity:
         """Member and request that it has forwarded here -> the work so far, in microseconds."""
         self.timed: dict[Address, dict[int, TimedRequest]] = defaultdict(dict)
         """Client -> request id -> the request. Idle clients go after a second."""
+        self.sockets_queue_until: Millis = 0.0
+        """Until when commands count as queued at the protocol ports, because their sockets were read late."""
         self._items: dict[object, tuple[bytes, bool]] = {}
         """A service's request that is not answered yet -> its first key, and whether it writes."""
         self._samples: list[KeySample] = []

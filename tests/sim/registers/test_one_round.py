@@ -144,7 +144,7 @@ def test_a_key_that_is_released_and_overwritten_tears_nothing(story, released, o
 
 def test_a_round_on_a_staged_row_asks_for_the_other_witness(story):
     story.commit_without_release()
-    story.holds = lambda to, each: to == "n1" and type(each) is not m.Beat
+    story.holds = lambda to, each: to == "n1" and type(each) not in (m.Beat, m.Echo)
     assert ask(story.world, "n3", "INCR a") == 3
 
 
