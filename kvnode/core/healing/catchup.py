@@ -49,35 +49,30 @@ class CatchUp:
         self._local = local
         self._throttle = throttle
         self._repair = repair
-        self._waiting: dict[Pair, dict[bytes, None]] = {}
+        self.waiting: dict[Pair, dict[bytes, None]] = {}
         """Partition and receiver -> keys. Invariant: none of them is empty."""
         self._under_way = 0
 
     def offer(self, pair: Pair, keys: Iterable[bytes]) -> None:
         """An exchange has found that this peer has other registers for these keys."""
-        room = config.CATCH_UP_WAITING_MAX - sum(map(len, self._waiting.values()))
+        room = config.CATCH_UP_WAITING_MAX - sum(map(len, self.waiting.values()))
         if admitted := dict.fromkeys(islice(keys, room)):  # the next exchange finds the rest
-            self._waiting.setdefault(pair, {}).update(admitted)
+            self.waiting.setdefault(pair, {}).update(admitted)
             self.go_on()
-
-    @property
-    def waiting(self) -> bool:
-        """Whether any key waits for its batch."""
-        return bool(self._waiting)
 
     def go_on(self) -> None:
         """Begin as many batches as the throttle and the budget allow."""
         local = self._local
         most = 1 if local.budget.limited else config.CATCH_UP_BATCHES_MAX
-        while self._waiting and self._under_way < most:
+        while self.waiting and self._under_way < most:
             if not self._throttle.allows(local.now):
                 local.limits.note_held(REPAIR_THROTTLE, local.now)
                 return
             if not local.budget.admits(Background.REPAIR):
                 return
-            pair = next(iter(self._waiting))
+            pair = next(iter(self.waiting))
             if not self._takes_part(*pair) or pair[1] in local.peers.avoided:
-                del self._waiting[pair]
+                del self.waiting[pair]
             elif registers := self._next_registers(pair):
                 self._compare(CatchUpBatch(*pair, registers))
 
@@ -93,7 +88,7 @@ class CatchUp:
 
     def _next_registers(self, pair: Pair) -> dict[bytes, bytes]:
         """Take the keys of one batch from those that wait, and return the registers that may be sent."""
-        local, waiting = self._local, self._waiting[pair]
+        local, waiting = self._local, self.waiting[pair]
         most = config.CATCH_UP_KEYS_LIMITED if local.budget.limited else config.BATCH_KEYS_MAX
         keys = list(islice(waiting, most))
         keys = keys[: loadable(local, keys)]
@@ -110,7 +105,7 @@ class CatchUp:
             if room <= 0:
                 break
         if not waiting:
-            del self._waiting[pair]
+            del self.waiting[pair]
         return registers
 
     def _compare(self, batch: CatchUpBatch) -> None:
@@ -193,7 +188,7 @@ class CatchUp:
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        assert all(self._waiting.values()), "a batch without keys waits"
+        assert all(self.waiting.values()), "a batch without keys waits"
         assert 0 <= self._under_way <= config.CATCH_UP_BATCHES_MAX, f"{self._under_way} batches"
 
 
