@@ -85,14 +85,12 @@ DISK_TEST_MS, DISK_RETEST_MS = 3_000, 1_000
 SLOW_COMMITS_KEPT = 8
 """The longest wait of so many commits counts, until a quick one proves the disk sound."""
 
-SLOW_READS_PERCENT, SLOW_READS_WINDOW_MS, SLOW_READS_FOR_MS, SLOW_READS_MS = (
-    30,
-    4_000,
-    10_000,
-    1_000,
-)
-"""A disk is sick if slow reads have blocked the loop for this share of the first time, and until none has for
-the second. Its answers are then reckoned to take the third."""
+SLOW_READS_PERCENT, SLOW_READS_WINDOW_MS, SLOW_READS_MS = 30, 4_000, 1_000
+"""A disk is sick if slow reads have blocked the loop for this share of the first time. Its answers are then
+reckoned to take the second."""
+
+QUICK_READS_PERCENT, SLOW_READS_FOR_MS = 5, 6_000
+"""It is sound again once the share has been below this for so long."""
 
 BLOCKED_TURN_MS = 50
 """After a turn that is so long, a node looks whether it has waited for a read."""

@@ -12,6 +12,9 @@ from tests.harness.source import ROOT
 MISTAKEN_CALLS = {
     "admin/conversion.py": "check_keep",
     "endpoints.py": "home in_use of_local parse read_config resolve",
+    "lease.py": "check lock_ttl_s",
+    "locks.py": "acquire release",
+    "locks_async.py": "acquire release",
     "merge.py": "union_by",
     "pool.py": "_connect",
     "pool_async.py": "check open",

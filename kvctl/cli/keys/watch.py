@@ -65,6 +65,7 @@ def watch(
     It may skip a value that is quickly replaced. COMMAND runs for the present value, and then for
     each change, one at a time. Its stdin is the value, $KVCTL_WATCH_KEY is the key, and
     $KVCTL_WATCH_CHANGE is `is` at the start, then `put`, or `deleted` with an empty stdin.
+    `kvctl put KEY --file FILE` stores a file.
     """
     from kvctl.render.keys import change_view
 

@@ -19,12 +19,13 @@ from collections.abc import Sequence
 from typing import Any
 
 from kvnode import config
-from kvnode.core.admission.overload import refuse_overloaded
+from kvnode.core.admission.overload import overloaded
 from kvnode.core.metering.activity import REQUESTS
 from kvnode.core.metering.counts import SHARED_CLIENT
 from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.local import Local
 from kvnode.protocol import causes, events
+from kvnode.protocol.messages import Failed
 from kvnode.protocol.types import Address, Millis
 
 TOO_MANY_CLIENTS = causes.TOO_MANY_CLIENTS()
@@ -43,7 +44,7 @@ class Crowding:
         """At how many looks in a row requests have queued."""
         self._limit = config.CLIENTS_MIN
         self._waiting = 0
-        """The clients with an open request at the last count, and those let in since."""
+        """The clients with one open request at the last count, and those let in since."""
         self._counted_at: Millis = 0
         self._admitted: deque[int] = deque([0], maxlen=config.CROWDED_FOR_MS // config.INBOX_MS)
         """The clients that were let in after each of the last looks."""
@@ -53,7 +54,7 @@ class Crowding:
         self._skips_next = False
         self._prompt_refusals = 0
         """How many more may leave at once until the next look."""
-        self._held: deque[tuple[Millis, Address, Any]] = deque()
+        self._held: deque[tuple[Millis, Address, Failed]] = deque()
         """The other refusals, and when each is due."""
 
     @property
@@ -69,15 +70,14 @@ class Crowding:
     def on_tick(self, now: Millis) -> None:
         """Look whether requests queue, and adjust the limit."""
         while self._held and self._held[0][0] <= now:
-            _, client, request = self._held.popleft()
-            self._reply(client, request)
+            _, client, refusal = self._held.popleft()
+            self._local.outbox.send(client, refusal)
         if now < self._next_look:
             return
         self._next_look = now + config.INBOX_MS
-        is_busy = self._local.budget.busy >= config.CROWDED_BUSY
         if self.is_crowded:
-            self._adjust(now, is_busy=is_busy)
-        elif not (is_busy and (self._sockets_queue(now) or self._requests_queue(now))):
+            self._adjust(now)
+        elif not (self._is_busy and (self._sockets_queue(now) or self._requests_queue(now))):
             self._queued_looks = 0
         elif self._queued_looks < config.CROWDED_LOOKS:
             self._queued_looks += 1
@@ -85,6 +85,11 @@ class Crowding:
             self.is_crowded = True
             self._crowded_at = now
             self._limit = config.CLIENTS_MIN
+
+    @property
+    def _is_busy(self) -> bool:
+        """Background work does not count: it gives way to clients."""
+        return self._local.budget.load >= config.CROWDED_BUSY
 
     def _sockets_queue(self, now: Millis) -> bool:
         return now < self._local.activity.sockets_queue_until
@@ -94,14 +99,14 @@ class Crowding:
         old = sum(each[0] < long_ago for opened in self._open.values() for each in opened.values())
         return old >= config.QUEUED_MIN
 
-    def _adjust(self, now: Millis, *, is_busy: bool) -> None:
+    def _adjust(self, now: Millis) -> None:
         served = (
             sum(self._admitted) * config.CROWD_WAIT_MS // (len(self._admitted) * config.INBOX_MS)
         )
         self._prompt_refusals = 1 + self._admitted[-1] // 2
         self._admitted.append(0)
         limit = self._limit * 5 // 4
-        if is_busy:
+        if self._is_busy:
             limit = min(limit, served)
         self._limit = max(config.CLIENTS_MIN, min(limit, config.PENDING_MAX))
         if now - max(self._crowded_at, self._refused_at) >= config.CROWDED_FOR_MS:
@@ -110,6 +115,11 @@ class Crowding:
             self.is_crowded = False
             self._queued_looks = 0
             self._refused_at = 0
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert self._limit >= config.CLIENTS_MIN, f"only {self._limit} clients are let in"
+        assert self.is_crowded or not self._refused_at, "the end of an overload was not told"
 
     def admit(self, sender: Address, requests: Sequence[Any]) -> list[Any]:
         """While it is crowded: those of a client's requests that do not find too many others waiting."""
@@ -131,7 +141,7 @@ class Crowding:
     def _has_room(self) -> bool:
         """Whether one more client may wait. Those in the sockets are not counted, so every other one must go."""
         now = self._local.now
-        if self._sockets_queue(now):
+        if self._is_busy and self._sockets_queue(now):
             self._skips_next = not self._skips_next
             if self._skips_next:
                 return False
@@ -145,18 +155,18 @@ class Crowding:
             local.event(events.OVERLOADED(ms=config.QUEUED_MS))
         self._refused_at = local.now
         self._prompt_refusals -= 1
+        refusal = overloaded(local, request, TOO_MANY_CLIENTS)
+        if local.activity.outcomes is not None:
+            local.activity.outcomes.count(request, refusal)
         is_hurried = 0 < getattr(request, "timeout_ms", 0) <= config.REFUSAL_HELD_MS
-        if self._prompt_refusals >= 0 or is_hurried:
-            self._reply(client, request)
+        if self._prompt_refusals >= 0 or is_hurried or len(self._held) >= config.PENDING_MAX:
+            local.outbox.send(client, refusal)
         else:
-            self._held.append((local.now + config.REFUSAL_HELD_MS, client, request))
-
-    def _reply(self, client: Address, request: Any) -> None:
-        self._local.activity.expect(client, [request])
-        refuse_overloaded(self._local, client, request, TOO_MANY_CLIENTS)
+            self._held.append((local.now + config.REFUSAL_HELD_MS, client, refusal))
 
     def _count(self) -> None:
-        """Each lone command of a protocol port is that of another client."""
+        """Each lone command is that of another client. One with several requests would never free its place."""
         self._counted_at = self._local.now
         lone = len(self._open.get(SHARED_CLIENT, ()))
-        self._waiting = sum(map(bool, self._open.values())) + max(0, lone - 1)
+        others = (opened for client, opened in self._open.items() if client != SHARED_CLIENT)
+        self._waiting = lone + sum(len(opened) == 1 for opened in others)

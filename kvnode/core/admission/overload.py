@@ -115,13 +115,11 @@ class Overload:
 
     def refuse(self, client: Address, ask: Any) -> None:
         """Tell a client that there is too much, of its own or of others, for this request."""
-        refuse_overloaded(self._local, client, ask, causes.TOO_BUSY())
+        self._local.outbox.send(client, overloaded(self._local, ask, causes.TOO_BUSY()))
 
 
-def refuse_overloaded(local: Local, client: Address, request: Any, failure: Failure) -> None:
-    """Refuse a request that has not begun. An earlier attempt at it may have."""
+def overloaded(local: Local, request: Any, failure: Failure) -> Failed:
+    """Count and word the refusal of a request that has not begun. An earlier attempt at it may have."""
     local.counters["refused_overloaded"] += 1
     tried = type(request) is Put and request.retry
-    local.outbox.send(
-        client, Failed.of(failure, request.rid, local.routes.epoch, maybe_applied=tried)
-    )
+    return Failed.of(failure, request.rid, local.routes.epoch, maybe_applied=tried)

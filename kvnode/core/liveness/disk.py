@@ -33,17 +33,22 @@ class SlowReads:
     def on_blocked(self, now: Millis, blocked_ms: Millis) -> None:
         """A turn has waited. One long wait counts for little, because it may not come again."""
         self._waits.append((now, min(blocked_ms, config.SICK_MS)))
-        self._last_at = now
 
     def update(self, now: Millis) -> None:
-        """Reads are slow until none has been for a while, because clients pass a sick node by."""
+        """Reads are slow until they have been quick for a while, because clients pass a sick node by."""
         while self._waits and self._waits[0][0] < now - config.SLOW_READS_WINDOW_MS:
             self._waits.popleft()
         percent = int(100 * sum(ms for _, ms in self._waits) / config.SLOW_READS_WINDOW_MS)
+        if percent >= config.QUICK_READS_PERCENT:
+            self._last_at = now
         if percent >= config.SLOW_READS_PERCENT:
             self.percent = min(100, max(self.percent, percent))
         elif now - self._last_at >= config.SLOW_READS_FOR_MS:
             self.percent = 0
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert not 0 < self.percent < config.SLOW_READS_PERCENT, f"{self.percent} % count as slow"
 
 
 class DiskHealth:
@@ -100,6 +105,11 @@ class DiskHealth:
         if self.wait_ms >= config.SICK_MS:
             self.troubled_at = now
         self._test(now)
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert self._durable <= self._local.outbox.durable, "a commit has proved the disk early"
+        self.reads.check_invariants()
 
     def _note_commit(self) -> None:
         last = self._stalls.last

@@ -59,8 +59,8 @@ class Budget:
         """Whether this node serves clients."""
         self.limited = False
         """Whether background work has less than all of the time."""
-        self._load = 0.0
-        self.busy = 0.0
+        self.load = 0.0
+        self._busy = 0.0
         """The shares of the time that the loop spends on clients, and on anything."""
         self._demands: dict[Background, Demand] = {}
         self._slice_began: Millis = 0.0
@@ -77,7 +77,7 @@ class Budget:
         """The share of the time for all tasks together."""
         if not self.limited:
             return 1.0
-        return max(self.minimum_percent / 100, (1 - self._load) * config.BUDGET_SHARE_OF_IDLE)
+        return max(self.minimum_percent / 100, (1 - self.load) * config.BUDGET_SHARE_OF_IDLE)
 
     @property
     def is_at_minimum(self) -> bool:
@@ -109,7 +109,7 @@ class Budget:
             return 1.0
         self._demand(task).on_thread = True
         threads = sum(other for other, demand in self._demands.items() if demand.on_thread)
-        unused = self.total - max(0.0, self.busy - self._load)
+        unused = self.total - max(0.0, self._busy - self.load)
         return task * max(self.total / sum(self._demands), unused / threads)
 
     def _demand(self, task: Background) -> Demand:
@@ -143,9 +143,9 @@ class Budget:
     def _measure_load(self, lasted: Millis) -> None:
         """Only a slice in which no task ran in the loop shows what the clients need."""
         window = config.BUDGET_LOAD_WINDOW_MS
-        self.busy = (self.busy * window + self.busy_us / 1_000) / (window + lasted)
+        self._busy = (self._busy * window + self.busy_us / 1_000) / (window + lasted)
         if not any(demand.running for demand in self._demands.values()):
-            self._load = (self._load * window + self.busy_us / 1_000) / (window + lasted)
+            self.load = (self.load * window + self.busy_us / 1_000) / (window + lasted)
 
     def _give_credit(self) -> None:
         per_weight = self.total / sum(self._demands)

@@ -58,7 +58,7 @@ class SocketReader:
         ready, arrived = self._selected or self._sockets.ready(), []
         waited_ms = now - self._selected_at
         if waited_ms > config.SOCKETS_QUEUED_MS:
-            self._local.activity.sockets_queue_until = now + waited_ms
+            self._local.activity.sockets_queue_until = now + config.SOCKETS_QUEUED_MS
         self._selected = ready[config.TURN_FRAMES_MAX :]
         room = config.TURN_BYTES_MAX
         for client, events in ready[: config.TURN_FRAMES_MAX]:

@@ -29,7 +29,7 @@ class Clients:
             world.timeline.after(tenths(3 * place), self._send, world.node("n1").door.connect())
 
     def _seem_busy(self, machine):
-        machine.local.budget.busy = float(self.is_busy)
+        machine.local.budget.load = float(self.is_busy)
 
     def _send(self, wire):
         key, began = b"k%d" % next(self._keys), self.world.now_ms
@@ -62,6 +62,17 @@ def test_a_busy_node_refuses_the_excess_and_leaves_no_trace_of_it():
     clients.during(2_500)
     assert set(clients.during(2_000)) == {"done"}
     assert not any(clients.world.disk("n1").register(key) for key in clients.refused)
+
+
+def test_clients_with_many_requests_do_not_keep_the_others_out():
+    clients = Clients(is_busy=True)
+    clients.during(3_000)
+    local = clients.world.node("n1").local
+    for number in range(2 * config.CLIENTS_MIN):
+        local.activity.timed[b"pipeline %d" % number] |= dict.fromkeys(
+            (1, 2), (local.now, None, None)
+        )
+    assert clients.during(4_000)["done"] >= 3 * config.CLIENTS_MIN
 
 
 def test_a_node_that_only_waits_for_its_disks_refuses_nobody():

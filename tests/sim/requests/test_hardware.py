@@ -2,6 +2,7 @@
 
 import pytest
 
+from kvctl.facts.sickness import sickness_of
 from kvnode import config
 from kvnode.core.values.store import EXHAUSTED, FULL, OVERFULL
 from kvnode.protocol.availability import DEAD, bad_links, has_hanging_disk, has_slow_disk
@@ -44,6 +45,20 @@ def test_an_idle_link_that_no_request_would_cross_is_dead_and_stays_so(fault):
     world.network.broken.clear()
     world.run(1_000)
     assert looks(world, "n2", link_to_n1, count=20) == {None}
+
+
+def test_long_turns_at_one_end_do_not_hide_a_dead_link():
+    world = started(nodes=3)
+    world.network.broken["n1", "n2"] = BrokenConnections(dead=DATA_CONNECTION)
+    found = []
+    for _ in range(12):
+        world.node("n2").pause()
+        world.run(config.BEHIND_MS + 50)
+        world.node("n2").resume()
+        world.run(600)
+        links = sickness_of([world.node(name).node.report() for name in world.names]).links
+        found.append([(link.ends, link.is_usable) for link in links])
+    assert found[8:] == [[(("n1", "n2"), False)]] * 4
 
 
 def test_a_link_that_carries_requests_is_sound_without_its_heartbeats():
@@ -122,5 +137,5 @@ def test_slow_reads_make_a_disk_slow_and_a_single_stall_does_not():
     assert looks(world, "n1", has_slow_disk, writes=True) == {True}
     assert "n1" in world.node("n2").local.peers.sick
     world.disk("n1").read = 0
-    world.run(config.SLOW_READS_FOR_MS + 1_000)
+    world.run(config.SLOW_READS_WINDOW_MS + config.SLOW_READS_FOR_MS + 4_000)
     assert looks(world, "n1", has_slow_disk, count=5) == {False}
