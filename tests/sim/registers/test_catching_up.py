@@ -92,6 +92,19 @@ def test_an_owner_takes_nothing_below_what_it_has_promised(world: World, bound_b
     assert get(world, "k", "n3").values == [b"new"]
 
 
+def test_the_floor_of_another_partition_is_no_obstacle(world: World) -> None:
+    """Once its ballot is dead, an acceptor takes the highest floor for that of every partition."""
+    miss_a_write(world, "k")
+    world.crash("n3")
+    chosen = kept(world, "k")["n1"]
+    world.run(config.BALLOTS_DEAD_MS + 1_000)
+    world.restart("n3")
+    other = (partition_of(b"k", world.ring.q) + 1) % world.ring.q
+    raise_floor(world.node("n3").local.outbox, other, Ballot(chosen.accepted.time + 1, 1))
+    world.converge()
+    assert kept(world, "k")["n3"] == chosen
+
+
 def test_the_sender_keeps_its_own_promise_to_itself(world: World) -> None:
     miss_a_write(world, "k")
     chosen = kept(world, "k")["n1"]
