@@ -1,6 +1,6 @@
 """Run five healthy nodes at half their peak load, with a join and a rolling restart.
 
-Looks at the cluster every second. Exits with 1 if a link or a disk was blamed, or a quorum called lost.
+Looks at the cluster every second. Exits with 1 if a link, a disk or a client was blamed, or a quorum called lost.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from pathlib import Path
 
 from kvctl import Client
 from kvctl.facts.quorums import of_cluster
+from kvctl.facts.refusals import refusals_text, refused_clients
 from kvctl.facts.sickness import described
 from kvctl.operate.look import look
 from tests.conftest import Kvctl
@@ -61,7 +62,9 @@ def operate(kvctl: Kvctl, seconds: float) -> None:
 
 
 def alarms(client: Client) -> Iterator[str]:
-    quorums = of_cluster(look(client))
+    cluster = look(client)
+    quorums = of_cluster(cluster)
+    yield from map(refusals_text, refused_clients(filter(None, cluster.reports)))
     yield from described(quorums.sickness.culprits)
     yield from quorums.doubts
     if quorums.lost:
