@@ -162,7 +162,7 @@ EFFECTS = {
     "duplicate": has_weather("duplication"),
     "reorder": has_weather("overtaken"),
     "corrupt": has_weather("corruption"),
-    "slow-disk": lambda world: world.disk(NODE).commit[0] == 2_000,
+    "slow-disk": lambda world: world.disk(NODE).commit[0] == 10_000,
     "nearly-full-disk": lambda world: N3 in world.node("n1").local.peers.full,
     "bitrot": lambda world: world.node(NODE).local.counters["damaged_keys_found"] > 0,
     "skew": lambda world: world.node(NODE).clock.skew_ms == 5_000,
