@@ -35,8 +35,9 @@ HISTORY_KEY_BYTES = 256
 
 SAMPLE_LEADERS = 3
 """A sample names the clients and keys that are among so many highest in any figure."""
-REFUSAL_SAMPLES, REFUSED_SHARE = 5, 0.05
-"""A report tells of the refusals in so many samples, and names the clients that had more than this share."""
+REFUSAL_SAMPLES, REFUSAL_SAMPLES_MIN, REFUSED_SHARE = 5, 3, 0.05
+"""A report tells of the refusals in so many samples. It names a client that has met one cause in the second
+number of them, and in more than this share of its requests."""
 SAMPLE_LINKS = 16
 """Of more links, a sample has the worst."""
 SAMPLE_QUEUES = 8

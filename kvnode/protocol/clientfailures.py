@@ -50,27 +50,31 @@ def lasting_refusals(figures: ClientFigures) -> Counter[str]:
 
 
 def recent_refusals(samples: Iterable[NodeSample]) -> RecentRefusals:
-    """Sum up a node's last samples. A refused connection counts as a refused request."""
+    """Sum up a node's last samples. A refused connection counts as a refused request.
+
+    A client is named for a cause that keeps coming, and not for a burst of mistakes.
+    """
     requests = 0
     sent: Counter[ClientLabel] = Counter()
-    refused: defaultdict[ClientLabel, Counter[str]] = defaultdict(Counter)
+    refused: defaultdict[tuple[ClientLabel, str], list[int]] = defaultdict(list)
     for sample in samples:
         requests += sample.requests
         for figures in sample.clients:
             sent[figures.client] += figures.requests
-            if figures.errors:
-                refused[figures.client] += lasting_refusals(figures)
+            for cause, count in lasting_refusals(figures).items():
+                refused[figures.client, cause].append(count)
         if count := sample.counters.get(CONNECTIONS_REFUSED, 0):
             most = max(sample.clients, key=lambda figures: figures.connections, default=None)
-            refused[most.client if most else ClientLabel()][CONNECTIONS_REFUSED] += count
+            refused[most.client if most else ClientLabel(), CONNECTIONS_REFUSED].append(count)
             requests += count
-    clients = [
-        ClientRefusals(_name(label), counts.most_common(1)[0][0], counts.total())
-        for label, counts in refused.items()
-        if CONNECTIONS_REFUSED in counts or counts.total() > config.REFUSED_SHARE * sent[label]
-    ]
+    clients = []
+    for (label, cause), counts in refused.items():
+        lasts = len(counts) >= config.REFUSAL_SAMPLES_MIN
+        is_noticeable = sum(counts) > config.REFUSED_SHARE * sent[label]
+        if cause == CONNECTIONS_REFUSED or (lasts and is_noticeable):
+            clients.append(ClientRefusals(_name(label), cause, sum(counts)))
     clients.sort(key=lambda each: -each.count)
-    total = sum(counts.total() for counts in refused.values())
+    total = sum(map(sum, refused.values()))
     return RecentRefusals(max(requests, total), total, tuple(clients[: config.SAMPLE_LEADERS]))
 
 

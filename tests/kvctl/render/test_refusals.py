@@ -20,7 +20,7 @@ def native(cause, count, requests=100):
     return ClientFigures(label, {"put": requests}, {cause.kind: count}, causes={str(cause): count})
 
 
-def reported(figures, **counters):
+def reported(figures, samples=3, **counters):
     sample = NodeSample(
         since_ms=0,
         until_ms=2_000,
@@ -29,7 +29,7 @@ def reported(figures, **counters):
         clients=(figures,),
         counters=counters,
     )
-    return report(N1, refusals=recent_refusals([sample]))
+    return report(N1, refusals=recent_refusals([sample] * samples))
 
 
 def finding(rule, first):
@@ -72,7 +72,7 @@ def test_a_lost_race_is_no_failure(figures):
 @pytest.mark.parametrize(
     "figures",
     [
-        native(causes.TOO_MANY_SIBLINGS, 3, requests=3),
+        native(causes.TOO_MANY_SIBLINGS, 2, requests=2),
         native(causes.TOO_MANY_SIBLINGS, 40, requests=10_000),
         native(causes.NO_MAJORITY, 100),
     ],
@@ -82,11 +82,15 @@ def test_other_failures_are_no_finding_of_this_rule(figures):
     assert finding("refusals", reported(figures)) is None
 
 
+def test_a_burst_of_mistakes_is_no_finding():
+    assert finding("refusals", reported(native(causes.BAD_CONTEXT, 80), 2)) is None
+
+
 def test_refused_connections_count():
     pool = ClientFigures(SHOP, {"get": 13}, connections=500)
-    found = finding("refusals", reported(pool, connections_refused=33))
+    found = finding("refusals", reported(pool, 1, connections_refused=33))
     assert found.state == WARN and "33 connections" in found.detail and "shop" in found.detail
-    assert refused_share([reported(pool, connections_refused=33)]) == 33 / 46
+    assert refused_share([reported(pool, 1, connections_refused=33)]) == 33 / 46
 
 
 @pytest.mark.parametrize(("ago_ms", "state"), [(1_000, WARN), (config.OVERSIZED_WARN_MS, OK)])
