@@ -1,7 +1,8 @@
 """A command that runs under a lease, in a process group of its own.
 
-Promises: `run` returns only when the whole group is gone. Signals and the terminal reach the command as
-if it had been started directly. Never: ends the command by itself while kvctl works: the watchdog does.
+Promises: `run` returns only when that group is gone, and those that it has made in this session. Signals
+and the terminal reach the command as if it had been started directly.
+Never: ends the command by itself while kvctl works: the watchdog does.
 
     kvctl ── deadlines ──► watchdog ── SIGTERM, then SIGKILL ──► the command's group
       └───── the token, then signals ────────────────────────────►
@@ -24,7 +25,7 @@ from kvctl.client.errors import LaunchFailed
 from kvctl.local import watchdog
 from kvctl.local.foreground import Foreground
 from kvctl.local.programs import exit_code
-from kvctl.local.watchdog import TICK_S, signal_group
+from kvctl.local.watchdog import TICK_S, processes_of, signal_groups
 from kvnode.protocol import causes
 
 if TYPE_CHECKING:
@@ -47,7 +48,7 @@ class Watchdog:
 
     def __init__(self, group: int) -> None:
         self._process = subprocess.Popen(  # noqa: S603
-            [*HELPER, "watch", str(group)],
+            [*HELPER, "watch", str(group), str(os.getsid(0))],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
@@ -57,7 +58,7 @@ class Watchdog:
         assert self._process.stdin is not None and self._process.stdout is not None
         self._orders = self._process.stdin
         self._answers = self._process.stdout
-        self._deadlines: tuple[float, float] | None = None
+        self._last_order = ""
         self.has_struck = False
         self.has_died = False
 
@@ -68,12 +69,13 @@ class Watchdog:
         os.set_blocking(self._answers.fileno(), False)
         os.set_blocking(self._orders.fileno(), False)
 
-    def order(self, stop_at: float, kill_at: float) -> None:
-        """Tell it the deadlines."""
-        if self._deadlines != (stop_at, kill_at):
-            self._deadlines = stop_at, kill_at
+    def order(self, stop_at: float, kill_at: float, groups: set[int]) -> None:
+        """Tell it the deadlines, and for which groups they are."""
+        order = " ".join(map(str, (stop_at, kill_at, *groups)))
+        if order != self._last_order:
+            self._last_order = order
             with suppress(BrokenPipeError):  # `listen` finds out why
-                self._orders.write(b"%f %f\n" % self._deadlines)
+                self._orders.write(f"{order}\n".encode())
 
     def listen(self) -> None:
         """Learn whether it has begun to end the group, or has died without that."""
@@ -94,6 +96,8 @@ class GuardedCommand:
 
     def __init__(self, words: Sequence[str], note: Callable[[str], None]) -> None:
         self._note = note
+        self._foreign_groups = {group for _, group in processes_of(os.getsid(0)).values()}
+        """kvctl may have children in these, if a shell with jobs has replaced itself by it."""
         reader, writer = os.pipe()
         self._start = os.fdopen(writer, "wb", 0)
         os.set_inheritable(reader, True)
@@ -105,7 +109,8 @@ class GuardedCommand:
         finally:
             os.close(reader)
         self._group = self._process.pid
-        self._is_gone = False
+        self._groups = {self._group}
+        """The command's group. Once that is gone, those that it has left behind."""
         self._watchdog = Watchdog(self._group)
 
     def await_watchdog(self) -> None:
@@ -129,7 +134,6 @@ class GuardedCommand:
                 if select.select([signals], [], [], TICK_S)[0]:
                     self._forward(os.read(signals, 256), terminal)
                 self._guard(lease)
-            self._is_gone = True
         self._watchdog.listen()
         code = exit_code(self._process.wait())
         if self._watchdog.has_struck or (code == watchdog.TOO_LATE and monotonic() > lease.stop_at):
@@ -146,33 +150,43 @@ class GuardedCommand:
         stop_at, kill_at = lease.stop_at, lease.ends_at - KILL_EARLY_S
         if lease.lost:  # the command gets the same time to stop, but from now on
             stop_at, kill_at = 0.0, kill_at - max(0.0, stop_at - monotonic())
-        self._watchdog.order(stop_at, kill_at)
+        self._watchdog.order(stop_at, kill_at, self._groups)
         if monotonic() >= lease.ends_at:  # the watchdog is stopped, or died after its SIGTERM
-            signal_group(self._group, signal.SIGKILL)
+            signal_groups(self._groups, signal.SIGKILL)
 
     def _forward(self, numbers: bytes, terminal: Foreground) -> None:
         for number in numbers:
             if number == signal.SIGCONT:
                 terminal.offer()
             if number in FORWARDED:
-                signal_group(self._group, number)
+                signal_groups(self._groups, number)
 
     def _reap(self, terminal: Foreground) -> bool:
-        """Collect the processes of the group that have ended or stopped. False once none is left."""
+        """Collect the processes of the command that have ended or stopped. False once none is left."""
+        for group in self._groups:
+            self._reap_group(group, terminal)
+        self._groups = signal_groups(self._groups, 0)
+        if self._group not in self._groups:
+            processes = processes_of(os.getsid(0)).values()
+            adopted = {group for parent, group in processes if parent == os.getpid()}
+            self._groups |= adopted - self._foreign_groups
+        return bool(self._groups)
+
+    def _reap_group(self, group: int, terminal: Foreground) -> None:
         with suppress(ChildProcessError):
-            while (found := os.waitpid(-self._group, os.WNOHANG | os.WUNTRACED))[0]:
+            while (found := os.waitpid(-group, os.WNOHANG | os.WUNTRACED))[0]:
                 pid, status = found
                 if os.WIFSTOPPED(status):
-                    terminal.on_stopped(os.WSTOPSIG(status))
+                    if group == self._group:
+                        terminal.on_stopped(os.WSTOPSIG(status))
                 elif pid == self._group:
                     self._process.returncode = os.waitstatus_to_exitcode(status)
-        return signal_group(self._group, 0)
 
     def kill(self) -> None:
         """End whatever is left of the command."""
-        if not self._is_gone:
-            self._is_gone = True
-            signal_group(self._group, signal.SIGKILL)
+        groups, self._groups = self._groups, set()
+        if groups:
+            signal_groups(watchdog.with_descendants(groups, os.getsid(0)), signal.SIGKILL)
         self._process.wait()
 
     def close(self) -> None:

@@ -1,10 +1,10 @@
 """The two small processes of `kvctl lock`. They need only the standard library, so they start quickly.
 
-Promises: a command never begins after its time, and its process group is gone by its deadline, whatever
-becomes of kvctl. Never: talks to the cluster.
+Promises: a command never begins after its time, and its process groups are gone by its deadline,
+whatever becomes of kvctl. Never: talks to the cluster, or ends a process of another session: a daemon.
 
-    watchdog.py watch GROUP          stdin has lines "STOP_AT KILL_AT". It answers READY, and STRIKES
-                                     before it sends SIGTERM. The end of stdin means "stop now"
+    watchdog.py watch GROUP SESSION  stdin has lines "STOP_AT KILL_AT GROUP...". It answers READY, and
+                                     STRIKES before it sends SIGTERM. The end of stdin means "stop now"
     watchdog.py start FD COMMAND...  FD has one line "STOP_AT TOKEN". Then it becomes the command
 
 The second one exists so that the watchdog knows the group before the command can run.
@@ -17,6 +17,7 @@ import select
 import signal
 import sys
 import time
+from contextlib import suppress
 
 READY, STRIKES = b"r", b"s"
 TICK_S = 0.05
@@ -38,24 +39,52 @@ def signal_group(group: int, number: int) -> bool:
     return True
 
 
-def watch(group: int) -> None:
-    """End the group when its deadline comes, or kvctl goes."""
+def signal_groups(groups: set[int], number: int) -> set[int]:
+    """Send a signal to process groups. Returns those that have a process left."""
+    return {group for group in groups if signal_group(group, number)}
+
+
+def processes_of(session: int) -> dict[int, tuple[int, int]]:
+    """The parent and the group of each process of a session. Only Linux lists them."""
+    processes = {}
+    for name in filter(str.isdecimal, os.listdir("/proc") if sys.platform == "linux" else ()):
+        with suppress(OSError):  # it has ended
+            if os.getsid(int(name)) == session:
+                with open(f"/proc/{name}/stat", "rb") as stat:
+                    _, parent, group, *_ = stat.read().rpartition(b")")[2].split()
+                processes[int(name)] = int(parent), int(group)
+    return processes
+
+
+def with_descendants(groups: set[int], session: int) -> set[int]:
+    """These groups, and those that their descendants have made, as `timeout` does in a script."""
+    processes = processes_of(session)
+    while True:
+        members = {pid for pid, (_, group) in processes.items() if group in groups}
+        below = {group for parent, group in processes.values() if parent in members}
+        if below <= groups:
+            return groups
+        groups = groups | below
+
+
+def watch(group: int, session: int) -> None:
+    """End the command's groups when their deadline comes, or kvctl goes."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     _answer(READY)
-    kill_at = _await_stop()
+    kill_at, groups = _await_stop({group})
     _answer(STRIKES)
-    signal_group(group, signal.SIGTERM)
-    signal_group(group, signal.SIGCONT)
-    while (left_s := kill_at - time.clock_gettime(CLOCK)) > 0:
+    groups = with_descendants(groups, session)
+    signal_groups(groups, signal.SIGTERM)
+    signal_groups(groups, signal.SIGCONT)
+    while groups and (left_s := kill_at - time.clock_gettime(CLOCK)) > 0:
         time.sleep(min(left_s, TICK_S))
-        if not signal_group(group, 0):
-            return
-    signal_group(group, signal.SIGKILL)
+        groups = signal_groups(with_descendants(groups, session), 0)
+    signal_groups(groups, signal.SIGKILL)
 
 
-def _await_stop() -> float:
-    """Follow the deadlines until it is time to stop. Returns when to kill."""
+def _await_stop(groups: set[int]) -> tuple[float, set[int]]:
+    """Follow the deadlines until it is time to stop. Returns when to kill, and which groups."""
     stop_at: float | None = None
     kill_at = 0.0
     while True:
@@ -64,10 +93,12 @@ def _await_stop() -> float:
         if select.select([0], [], [], wait_s)[0]:
             lines = os.read(0, 1 << 20).splitlines()  # all of the pipe, so only whole lines
             if not lines:
-                return kill_at
-            stop_at, kill_at = map(float, lines[-1].split())
+                return kill_at, groups
+            words = lines[-1].split()
+            stop_at, kill_at = map(float, words[:2])
+            groups = set(map(int, words[2:]))
         elif left_s is not None and left_s <= 0:
-            return kill_at
+            return kill_at, groups
 
 
 def _answer(byte: bytes) -> bool:
@@ -98,6 +129,6 @@ def start(orders: int, words: list[str]) -> int:
 
 if __name__ == "__main__":
     if sys.argv[1] == "watch":
-        watch(int(sys.argv[2]))
+        watch(int(sys.argv[2]), int(sys.argv[3]))
     else:
         sys.exit(start(int(sys.argv[2]), sys.argv[3:]))

@@ -20,6 +20,10 @@ from tests.harness.kvctl.terminal import Terminal
 KVCTL = (sys.executable, "-m", "kvctl")
 STUBBORN = "trap 'echo term' TERM; (trap '' TERM; exec sleep 600) & echo $!; while :; do wait; done"
 
+IN_OWN_GROUP = "timeout 600 sh -c 'trap \"\" TERM; echo $$; exec sleep 600'"
+"""`timeout` makes a process group of its own."""
+on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+
 
 @pytest.fixture(scope="module")
 def kv(three):
@@ -103,6 +107,19 @@ def test_the_group_is_gone_before_the_lock_passes_on(holding, kv, number) -> Non
             process.resume()
             errors = process.communicate(timeout=30)[1].splitlines()
             assert (process.returncode, json.loads(errors[-1])["cause"]) == (7, causes.LEASE_ENDED)
+
+
+@on_linux
+@pytest.mark.parametrize("is_orphan", [False, True])
+def test_a_group_that_the_command_has_made_is_guarded_too(holding, kv, is_orphan) -> None:
+    process, grandchild = holding("nested", f"{IN_OWN_GROUP}; true", "--ttl", "4s")
+    if is_orphan:
+        process.terminate()
+        assert b"background processes" in process.stderr.readline() and kv.exists("nested")
+    process.kill()
+
+    with kv.lock("nested"):
+        assert not runs(grandchild)
 
 
 def test_a_dead_watchdog_is_replaced_and_a_broken_lock_ends_the_command(holding, kv) -> None:
