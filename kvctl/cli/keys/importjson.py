@@ -111,7 +111,7 @@ class RecordCheck:
     def _on_unknown(self, line: int, names: list[str], unknown: str, *, has_pair: bool) -> None:
         if self._is_like_consul or not (has_pair or self._records == 1):
             return
-        hint = self._options.naming(names, self._file)
+        hint = self._options.for_unknown(names, self._file)
         if self._is_single:
             pairs = self._options.through_jq("to_entries", self._file)
             hint += f"\nif each field is a key: {pairs}"

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from kvctl.cli.keys.exportline import BOM, Line, excerpt
+from kvctl.cli.keys.exportline import BOM, FIELDS, Line, excerpt
 from kvctl.client.errors import Invalid
 from kvctl.client.items import Sibling
 from kvctl.client.requests import key_bytes
@@ -62,6 +62,15 @@ class ImportOptions(NamedTuple):
             return f"{whole} stores each row as JSON, and with --value NAME only that part of it"
         named = self._replace(key=key, value=value).command(file)
         return f"{named} (without --value, each row is stored as JSON)"
+
+    def for_unknown(self, names: Sequence[str], file: str) -> str:
+        """What to do about rows with a column or field that no export has."""
+        known = [name for name in names if column_name(name) in FIELDS]
+        meaningful = [name for name in known if column_name(name) not in ("key", "value")]
+        unknown = [name for name in names if name and name not in known]
+        if not (meaningful and unknown) or len(known) - len(meaningful) < 2:
+            return self.naming(names, file)
+        return f"rename or delete {listed(unknown)}; --key and --value would ignore {listed(meaningful)}"
 
     def applied_to(self, line: Line, expires_at: int) -> Line:
         """A line with the prefix, and with this expiry where it has none. Raises `Invalid`."""

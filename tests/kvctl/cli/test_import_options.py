@@ -71,6 +71,19 @@ def test_no_cell_is_lost_or_moved() -> None:
         pairs_in(b"sku,price,price\nA1,1,2\n", key="sku")
 
 
+@pytest.mark.parametrize(
+    "data",
+    [
+        b'{"key":"a","value":"AP8=","encoding":"base64","note":"x"}',
+        b"key,value,Expires At,note\na,1,2099-01-01T00:00:00Z,x\n",
+    ],
+)
+def test_no_command_is_suggested_that_would_drop_an_encoding_or_expiry(data) -> None:
+    with pytest.raises(Invalid) as refused:
+        pairs_in(data)
+    assert "delete `note`" in refused.value.hint and "--key key" not in refused.value.hint
+
+
 def test_our_own_records_with_flags_are_not_taken_for_those_of_consul() -> None:
     assert pairs_in(b'{"flags":42,"key":"a","value":"milk"}') == [("a", "milk")]
 
