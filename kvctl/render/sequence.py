@@ -113,11 +113,13 @@ def sequence_diagram(
     lanes = DiagramLanes(story, width)
     mode, owners = MODE_NAMES.get(story.mode, story.mode), _names(story.owners)
     title = f"{show(story.coordinator)} coordinates in mode {mode}; the key's owners are {owners}"
+    events = list(_rounds(story, has_failed=outcome.tone == "bad"))
+    if any(event.shape == CROSS for event in events):
+        title += f"; {CROSS} = no answer"
     head = [DiagramLine("", line, "dim") for line in wrap(title, width)] + lanes.heading()
     head += lanes.draw(list(_opening(story, request, lanes.text_cells)))
     tail = lanes.draw(list(_closing(story, outcome)))
     room = height - len(head) - len(tail)
-    events = list(_rounds(story, has_failed=outcome.tone == "bad"))
     if len(lanes.draw(events)) > room:
         events = _with_joined_arrows(events)
     body = lanes.draw(events)
@@ -242,8 +244,11 @@ def _event(story: Story, step: TraceStep, words: RoundWords) -> DiagramEvent:
 
 def _answer(story: Story, step: TraceStep, words: RoundWords) -> tuple[str, str]:
     answer, tone = ANSWERS.get(step.detail, show(step.detail)), "plain"
+    hints = sum(other.kind == traces.HINTED and other.node == step.node for other in story.steps)
     if step.detail == "written" and story.mode == STRONG:
         answer = "accepts"
+    elif step.detail == "hint kept" and hints > 1 and step.need:
+        answer = "keeps hints, but has one vote"
     elif step.detail == "digest":
         answer = f"has the same as {show(story.coordinator)}"
     if step.node in story.repaired and words is ROUNDS[traces.READ]:

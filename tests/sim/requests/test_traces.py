@@ -85,6 +85,18 @@ def test_a_hint_stands_in_for_a_dead_owner(world):
     assert hint.node in nodes_of(story, ANSWERED) - set(story.owners)
     rows = drawn(story)
     assert row_of(rows, f"{hint.node} keeps the hint") < row_of(rows, "W=3 reached")
+    assert rows[0].endswith("× = no answer")
+
+
+def test_a_fallback_with_two_hints_is_shown_to_vote_once():
+    world = World(seed=1, nodes=4)
+    world.settle()
+    first, *dead = world.owners(KEY)
+    for node in dead:
+        world.crash(node)
+    world.run(10_000)
+    rows = drawn(put(world, first).story, OK, 120)
+    assert row_of(rows, "keeps hints, but has one vote (2 of 2)") < row_of(rows, "W=2 reached")
 
 
 @pytest.mark.parametrize("mode", [EVENTUAL, QUORUM])
@@ -110,7 +122,7 @@ def test_the_small_side_of_a_split_shows_whom_it_lacks(world, mode):
     world.partition({alone}, set(world.nodes) - {alone})
     waited = get(world, alone, mode)
     assert isinstance(waited, Failed) and nodes_of(waited.story, SENT) == set(others)
-    assert sum("×" in row for row in drawn(waited.story, FAILED)) == len(others)
+    assert sum("×" in row for row in drawn(waited.story, FAILED)[1:]) == len(others)
     world.partition({outsider}, set(world.nodes) - {outsider})
     world.run(10_000)
     refused = get(world, alone, mode)
