@@ -5,7 +5,6 @@ from types import SimpleNamespace
 import pytest
 
 from kvctl.cli.keys.exportfile import exported
-from kvctl.client.requests import Pages
 from kvnode.core.values.consensus import Register, decode_register, encode_register
 from kvnode.protocol.context import join
 from kvnode.protocol.types import ALL, Ballot, Version, decode_record, encode_record
@@ -53,12 +52,12 @@ def test_an_export_shows_no_delete_that_may_still_be_lost(missed):
     world = with_unchosen_delete(missed=missed)
     world.run(20)
 
-    def scan(prefix, thorough):
-        pages = Pages(prefix, None, None, thorough=thorough)
-        request = pages.ask(SimpleNamespace(db=0, next_rid=world.clients.next_number), 2_000)
-        return pages.take(world.ask("n3", request))
+    def do(via, timeout, make):
+        request = make(SimpleNamespace(db=0, next_rid=world.clients.next_number), 2_000)
+        return SimpleNamespace(outcome=world.ask("n3", request))
 
-    lines = [(line.item.key, line.item.value) for line in exported(SimpleNamespace(scan=scan), b"")]
+    client = SimpleNamespace(_do=do, _db=0, _times=(2, 0, 2_000))
+    lines = [(line.item.key, line.item.value) for line in exported(client, b"")]
     world.crash("n2")
     if missed:
         world.restart("n1")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from kvctl.client.blocking import map_scan
+from kvctl.scenarios.blocking import SimClient
 from kvnode import config
 from kvnode.core.requests import pages
 from kvnode.protocol.messages import Scanned
@@ -34,3 +36,15 @@ def test_members_read_each_row_about_once(nodes: int, monkeypatch: pytest.Monkey
         found += [row.key for row in page.rows]
     assert found == KEYS
     assert sum(rows_read) < 1.25 * world.ring.n * len(KEYS)
+
+
+def test_a_scan_that_reads_ahead_has_each_key_once_however_slow_its_caller() -> None:
+    world = World(seed=1, nodes=5)
+    client = SimClient(world)
+    client.put_many({key: key for key in KEYS})
+    client.delete_many(KEYS[::7])
+    found = []
+    for pair in map_scan(client, b"k", lambda item: (item.key, item.value)):
+        found.append(pair)
+        assert client._pool.session.in_flight == 0
+    assert found == [(key, key) for number, key in enumerate(KEYS) if number % 7]
