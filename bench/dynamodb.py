@@ -69,9 +69,9 @@ def headers_of(operation: str, invocation: str) -> dict[str, str]:
     }
 
 
-def call(link: HTTPConnection, operation: str, name: str, **parameters: object) -> Any:
-    """The reply to a call on a table. Raises `ValueError` for an error."""
-    body = json.dumps({"TableName": name, **parameters}).encode()
+def call(link: HTTPConnection, operation: str, name: str | None, **parameters: object) -> Any:
+    """The reply to a call, on the table of this name if there is one. Raises `ValueError` for an error."""
+    body = json.dumps({"TableName": name, **parameters} if name else parameters).encode()
     link.request("POST", "/", body, headers_of(operation, os.urandom(16).hex()))
     response = link.getresponse()
     if response.status != 200:

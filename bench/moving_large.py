@@ -1,4 +1,4 @@
-"""The cost of importing one large key of each type, at two sizes. `bench moving` runs it too.
+"""The cost of importing one large key of each type, at two sizes.
 
 python -m bench moving-large [ELEMENTS]
 """

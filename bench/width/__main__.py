@@ -28,7 +28,9 @@ METHOD = """\
 Five nodes with default settings hold values of 100 B, and take turns with the peer for {rounds} rounds.
 Redis has two replicas and syncs each write, etcd has three members and is read by `etcdctl get --prefix`,
 and memcached is one process without a disk. Where no peer does the same work, the floor is the time in which
-`put_many` writes the same keys. The times of kvctl include its start. Each result is checked.
+`put_many` writes the same keys. The times of kvctl include its start. An import from Redis or an
+RDB file includes the comparison with its source. A subscriber or `BLPOP` waits at another node than
+the sender, but in Redis at the primary. Each result is checked.
 A ratio is kvnode's time divided by the other's, and the worst comes first."""
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, NamedTuple
 
 from bench.width import works
@@ -45,12 +46,17 @@ ROWS = {
     "shrink": Row("`kvctl cluster resize` from six nodes to five", works.shrink, FLOOR),
     "flushdb": Row("`FLUSHDB`", works.flushdb, FLOOR),
     "import": Row("`kvctl import` from Redis", works.import_redis, FLOOR),
+    "import-rdb": Row("`kvctl import` of an RDB file", partial(works.import_redis, rdb=True), FLOOR),
+    "import-file": Row("`kvctl import` of an export", works.import_file, FLOOR),
+    "publish": Row("500 times `PUBLISH` to a subscriber", works.publish, "Redis"),
     "queue": Row("50 times `RPUSH` to a waiting `BLPOP`", works.queue, "Redis"),
     "set": Row("`SADD` and `SMEMBERS` of one large set", works.fill_set, "Redis"),
     "p99-repair": Row("a client's p99 beside `repair run`", works.p99_repair, unit="ms"),
     "p99-export": Row("a client's p99 beside an export", works.p99_export, unit="ms"),
     "p99-catch-up": Row("a client's p99 beside a catch-up", works.p99_catch_up, unit="ms"),
     "p99-shrink": Row("a client's p99 beside a shrink", works.p99_shrink, unit="ms"),
+
+    "dynamodb": Row("DynamoDB's `BatchWriteItem` and `Scan`", works.dynamodb, FLOOR, keys=5_000),
 
     "export": Row("`kvctl export` of strong keys", works.export, "etcd", works.etcd_export, 30_000),
 

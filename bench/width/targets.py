@@ -36,9 +36,9 @@ class Target:
         """That of all keys; empty until they are written."""
         self._writes = 0
 
-    def redis(self) -> redis.Redis:
-        """A client of its Redis port."""
-        host, port = self.running.addresses[0].split(":")
+    def redis(self, member: int = 0) -> redis.Redis:
+        """A client of a member's Redis port. Redis has only that of its primary."""
+        host, port = self.running.addresses[member].split(":")
         return redis.Redis(host, int(port), socket_timeout=PATIENCE_S)
 
     def memcached_port(self) -> int:

@@ -12,6 +12,7 @@ from contextlib import ExitStack, contextmanager
 from multiprocessing import get_context
 from pathlib import Path
 
+from bench.dynamodb import at_dynamodb, call, create, linked
 from bench.generator import cpu_s
 from bench.joins import Period, send_requests
 from bench.systems import kvnode
@@ -20,7 +21,8 @@ from kvnode import config
 
 IDLE_NODES, IDLE_WINDOW_S = 15, 3
 CLIENT_WARM_S, CLIENT_LEAST_S = 1.5, 3
-QUEUE_ELEMENTS, MULTI_KEYS = 50, 100
+QUEUE_ELEMENTS, MESSAGES, MULTI_KEYS = 50, 500, 100
+BATCH_WRITE_ITEMS = 25
 
 
 class Stopwatch:
@@ -111,9 +113,9 @@ def fill_set(target: Target) -> float:
 
 
 def queue(target: Target) -> float:
-    """RPUSH, until a waiting BLPOP has the element."""
+    """RPUSH, until a waiting BLPOP has the element. A cluster has that at another node."""
     seconds = 0.0
-    with target.redis() as pusher, target.redis() as popper, ThreadPoolExecutor(1) as pool:
+    with target.redis() as pusher, target.redis(-1) as popper, ThreadPoolExecutor(1) as pool:
         for number in range(QUEUE_ELEMENTS):
             popped = pool.submit(popper.blpop, ["queue"], 30)
             time.sleep(0.02)  # a worker that waits, as most do
@@ -122,6 +124,18 @@ def queue(target: Target) -> float:
                 assert popped.result() == (b"queue", b"%d" % number)
             seconds += watch.seconds
     return seconds
+
+
+def publish(target: Target) -> float:
+    """PUBLISH, until a subscriber has the message. A cluster has it at another node."""
+    with target.redis() as sender, target.redis(-1) as receiver, receiver.pubsub() as channel:
+        channel.subscribe("news")
+        assert channel.get_message(timeout=30)["type"] == "subscribe"
+        with Stopwatch() as watch:
+            for number in range(MESSAGES):
+                sender.publish("news", number)
+                assert channel.get_message(timeout=30)["data"] == b"%d" % number
+    return watch.seconds
 
 
 def memcached_multi(target: Target) -> float:
@@ -138,6 +152,32 @@ def memcached_multi(target: Target) -> float:
             values = [b"VALUE %b 0 %d\r\n%b\r\n" % (key, len(value), value) for key in keys]
             expected = b"STORED\r\n" * len(keys) + b"".join(values) + b"END\r\n"
             assert all(replies.readline() == line for line in expected.splitlines(keepends=True))
+    return watch.seconds
+
+
+# ---- the DynamoDB port ---------------------------------------------------------------------------
+
+
+def dynamodb(cluster: Cluster) -> float:
+    """BatchWriteItem of an item for each key, and a Scan of their table."""
+    port, table, value = at_dynamodb(cluster.running), "items", {"S": cluster.value.decode()}
+    create(port, table, "pk")
+    with linked(port) as link:
+        with Stopwatch() as watch:
+            for keys in cluster.batches(BATCH_WRITE_ITEMS):
+                items = [{"pk": {"S": key.decode()}, "v": value} for key in keys]
+                puts = {table: [{"PutRequest": {"Item": item}} for item in items]}
+                while puts:
+                    reply = call(link, "BatchWriteItem", None, RequestItems=puts)
+                    puts = reply["UnprocessedItems"]
+            pages = [call(link, "Scan", table, ConsistentRead=True)]
+            while after := pages[-1].get("LastEvaluatedKey"):
+                pages.append(
+                    call(link, "Scan", table, ConsistentRead=True, ExclusiveStartKey=after)
+                )
+        call(link, "DeleteTable", table)
+    found = sorted((item["pk"]["S"], item["v"]["S"]) for page in pages for item in page["Items"])
+    assert found == [(key.decode(), value["S"]) for key in cluster.keys]
     return watch.seconds
 
 
@@ -184,15 +224,31 @@ def _delete_keys(cluster: Cluster) -> float:
     return watch.seconds
 
 
-def import_redis(cluster: Cluster) -> float:
-    """`kvctl import` from a Redis, with its comparison."""
-    _delete_keys(cluster)
+def import_file(cluster: Cluster) -> float:
+    """`kvctl import` of an export."""
+    file = cluster.home / "import.jsonl"
+    cluster.ctl("export", PREFIX, "--file", file)
+    return _import(cluster, file)
+
+
+def import_redis(cluster: Cluster, *, rdb: bool = False) -> float:
+    """`kvctl import` from a Redis or from its RDB file, with its comparison."""
     with tempfile.TemporaryDirectory() as home, ExitStack() as stack:
         source = start_peer("Redis", Path(home, "source"), stack, len(cluster.keys))
         source.fill()
-        with Stopwatch() as watch:
-            cluster.ctl("import", f"redis://{source.running.addresses[0]}")
-    cluster.value = source.value
+        cluster.value = source.value
+        if not rdb:
+            return _import(cluster, f"redis://{source.running.addresses[0]}")
+        with source.redis() as client:
+            client.save()
+            folder, name = (client.config_get(each)[each] for each in ("dir", "dbfilename"))
+        return _import(cluster, Path(folder, name))
+
+
+def _import(cluster: Cluster, source: Path | str) -> float:
+    _delete_keys(cluster)
+    with Stopwatch() as watch:
+        cluster.ctl("import", source)
     _check_keys(cluster)
     return watch.seconds
 

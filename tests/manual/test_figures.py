@@ -59,7 +59,7 @@ def test_every_benchmark_target_runs_an_entry():
 def test_an_entry_without_a_result_shows_only_its_command(checkout):
     files = page.generate(checkout)
     assert page.PLOT not in files
-    assert "`python -m bench engines`" in files[page.PAGES[0]]
+    assert "`python -m bench width`" in files[page.PAGES[0]]
     for path in page.PAGES[:2]:
         assert "`python -m bench peers`" in files[path]
     for text in files.values():
@@ -70,7 +70,7 @@ def test_a_result_reaches_both_pages_and_names_where_we_lose(checkout):
     etcd = constant([500, 500, 500]) | {headline.quantity("put", 1): [3000, 6000, 9000]}
     samples = {headline.OURS: constant([1000, 2000, 9000]), "etcd": etcd}
     page.publish("peers", "The method.", "The table.", samples=samples)
-    page.publish("engines", "Another method.", r"C:\1")
+    page.publish("width", "Another method.", r"C:\1")
     performance, readme, _ = ((checkout / path).read_text() for path in page.PAGES)
     for text in (performance, readme):
         assert "| writes/s, 256 connections | 2,000 | 500 |" in text
