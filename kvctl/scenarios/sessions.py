@@ -87,7 +87,12 @@ class SimPump:
         self._idle_ms = idle_ms
         self._ahead_s = 0.0
         members = [member.address for member in world.ring.members]
-        serving = [member.address for member in world.ring.members if world.serves(member.id)]
+        # A client whose only endpoint is blocked by slow reads could not connect.
+        serving = [
+            member.address
+            for member in world.ring.members
+            if world.serves(member.id) and not world.disk(member.id).read
+        ]
         endpoints = [rng.choice(serving)] if serving and rng.randrange(2) else members
         self.session = Session(
             tuple(endpoints), rng.getrandbits(31) << 32, author, self._clock, rack
