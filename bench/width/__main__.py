@@ -25,7 +25,7 @@ from bench.width.works import write_keys
 
 SMALLER = 10
 METHOD = """\
-Five nodes with default settings hold values of 100 B, and take turns with the peer for {rounds} rounds.
+Five nodes with default settings hold values of 100 B, and take turns with the peer. Each row is {rounds}.
 Redis has two replicas and syncs each write, etcd has three members and is read by `etcdctl get --prefix`,
 and memcached is one process without a disk. Where no peer does the same work, the floor is the time in which
 `put_many` writes the same keys. The times of kvctl include its start. An import from Redis or an
@@ -168,7 +168,8 @@ def main() -> None:
     if options.rows or options.divide > 1:
         print(beside_peers(large, small))
     else:
-        publish("width", METHOD.format(rounds=options.rounds), beside_peers(large, small))
+        rounds = f"the median of {options.rounds} rounds" if options.rounds > 1 else "one round"
+        publish("width", METHOD.format(rounds=rounds), beside_peers(large, small))
 
 
 if __name__ == "__main__":
