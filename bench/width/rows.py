@@ -62,7 +62,7 @@ ROWS = {
 
     "export-eventual": Row("`kvctl export` of eventual keys", works.export, "etcd", works.etcd_export,
                            30_000, "eventual"),
-    "delete": Row("`kvctl delete --prefix`", works.delete_prefix, FLOOR, keys=30_000, mode="eventual"),
+    "delete": Row("a delete by prefix with `kvctl`", works.delete_prefix, FLOOR, keys=30_000, mode="eventual"),
 
     "catch-up": Row("a node starts, and catches up on 3 of 5 strong keys", works.catch_up, FLOOR,
                     keys=80_000, fills=True),
