@@ -44,7 +44,15 @@ class Serving(Protocol):
 class AbandonedWrites:
     """The rule, and the stalls of one node."""
 
-    __slots__ = ("_activity", "_me", "applies", "resumed_at", "senders", "stood_still_ms")
+    __slots__ = (
+        "_activity",
+        "_me",
+        "applies",
+        "given_up",
+        "resumed_at",
+        "senders",
+        "stood_still_ms",
+    )
 
     def __init__(self, me: NodeId, activity: Activity) -> None:
         self._me = me
@@ -53,6 +61,8 @@ class AbandonedWrites:
         """Whether any request from before a stall may be left. The ports set it. Test it first."""
         self.senders: Mapping[int, Serving] = {}
         """The id of an unanswered request of this node -> its task. The scheduler keeps it."""
+        self.given_up: set[int] = set()
+        """The unanswered transactions of this node whose task waits no longer. The scheduler keeps it."""
         self.resumed_at: Millis = 0
         """When the last stall ended."""
         self.stood_still_ms: Millis = 0
@@ -75,6 +85,8 @@ class AbandonedWrites:
         for sender, rid in requests:
             if sender == self._me and rid in self.senders:
                 worst = max(worst, self.presence(self.senders[rid].serves()))
+            elif sender == self._me and rid in self.given_up:
+                worst = Presence.GONE
             elif isinstance(sender, bytes) and sender.startswith(DOOR_PREFIX):
                 worst = max(worst, self._activity.directory.presence(sender, rid))
         return worst

@@ -153,6 +153,7 @@ class Tasks:
         """This node answers one of its own requests."""
         task = self._asked.pop(answer.rid, None)
         if task is None:
+            self._local.abandoned.given_up.discard(answer.rid)
             return self._local.ignore("own_answer")
         if len(task.asks) == 1:
             self.transactions -= task.of_transaction
@@ -186,6 +187,9 @@ class Tasks:
         while self._timers and (self._timers[0][0] <= now or self._timers[0][2].done):
             heappop(self._timers)[2].resolve()
         for rid in [rid for rid, task in self._asked.items() if task.given_up <= now]:
+            asks = self._asked[rid].asks if rid in self._asked else ()
+            if any(type(request) is Transact and request.rid == rid for request in asks):
+                self._local.abandoned.given_up.add(rid)
             self.on_answer(Failed.of(causes.INTERNAL_TIMEOUT(), rid, maybe_applied=True))
 
     @property

@@ -312,6 +312,23 @@ def test_a_connection_that_has_been_idle_since_may_close_without_waiting():
     assert ask(world, "n2", "GET k") == NEW
 
 
+@pytest.mark.parametrize("turns", range(1, 9))
+def test_a_transaction_that_publishes_ends_with_a_stall_that_outlasts_its_task(turns):
+    world = warm_world()
+    key = key_for(world, "own")
+    world.node("n1").local.short_paths = False
+    wire = world.node("n1").door.connect()
+    commands = [(b"WATCH", b"watched"), *WRITES["a transaction that publishes"](key.encode())]
+    paused_ms = stalls_after(world, turns, partial(wire.send, commands, [].append, whole=True))
+    wire.leave()
+    until_served(world, f"SET {key} new")
+    world.run(paused_ms + 2 * config.BALLOT_LIFE_MS + 1_000 - world.now_ms)
+    world.node("n1").resume()
+    world.run(8_000)
+    assert ask(world, "n2", f"GET {key}") == NEW
+    assert not world.node("n1").local.abandoned.given_up
+
+
 def test_the_nodes_own_long_turn_extends_a_deadline():
     world = warm_world(nodes=3)
     world.charge_turns()
