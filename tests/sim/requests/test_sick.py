@@ -23,7 +23,7 @@ def seeds(name, default):
     return range(int(first), int(last or first) + 1)
 
 
-@pytest.mark.parametrize("seed", sorted({*seeds("SICK_SEEDS", "1..12"), 135, 166, 180, 261}))
+@pytest.mark.parametrize("seed", sorted({*seeds("SICK_SEEDS", "1..12"), 135, 144, 166, 180, 261}))
 def test_whatever_succeeds_with_the_faulty_nodes_killed_succeeds_beside_them(seed):
     verdict = judge(seed)
     assert not verdict.violations, verdict.sicknesses

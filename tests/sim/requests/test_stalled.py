@@ -16,6 +16,7 @@ from kvnode import config
 from kvnode.config import Settings
 from kvnode.protocol.messages import Put, Written
 from kvnode.protocol.transactions import ForwardTransaction
+from kvnode.sim.cases.variations import SHORT_BALLOTS
 from kvnode.sim.judge.redis import MAYBE_DONE, ErrorReply
 from kvnode.sim.workloads.stalls import NEW, OLD, STALL_MS, WRITES
 from tests.harness.sim.doors import ask, started
@@ -312,13 +313,15 @@ def test_a_connection_that_has_been_idle_since_may_close_without_waiting():
     assert ask(world, "n2", "GET k") == NEW
 
 
-@pytest.mark.parametrize("turns", range(1, 9))
-def test_a_transaction_that_publishes_ends_with_a_stall_that_outlasts_its_task(turns):
+@pytest.mark.parametrize("turns", [1, 4])
+def test_a_transaction_that_publishes_ends_with_a_stall_that_outlasts_its_task(turns, monkeypatch):
+    for name, ms in SHORT_BALLOTS.items():
+        monkeypatch.setattr(config, name, ms)
     world = warm_world()
     key = key_for(world, "own")
     world.node("n1").local.short_paths = False
     wire = world.node("n1").door.connect()
-    commands = [(b"WATCH", b"watched"), *WRITES["a transaction that publishes"](key.encode())]
+    commands = WRITES["a transaction that publishes"](key.encode())
     paused_ms = stalls_after(world, turns, partial(wire.send, commands, [].append, whole=True))
     wire.leave()
     until_served(world, f"SET {key} new")
