@@ -116,8 +116,10 @@ class DiskHealth:
         took_ms = last.ended - last.began if last.turn == self._durable else 0
         if 4 * took_ms < max(self._waits, default=0):
             self._waits.clear()
-        if took_ms and last.disk_was_slow:
-            self._waits.append(max(0, last.ended - max(last.began, self._excused_at)))
+        waited_ms = max(0, last.ended - max(last.began, self._excused_at))
+        # As for an open commit: on a busy machine the meters may not tell who has held up a long one.
+        if took_ms and (last.disk_was_slow or waited_ms >= config.FRONT_TIMEOUT_MS):
+            self._waits.append(waited_ms)
 
     def _test(self, now: Millis) -> None:
         is_sick = self.commit_wait_ms >= config.SICK_MS
