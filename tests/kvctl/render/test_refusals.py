@@ -50,6 +50,7 @@ def finding(rule, first):
 )
 def test_check_and_the_console_name_the_cause_and_the_client(figures, client, cause):
     found = finding("refusals", reported(figures))
+    assert found is not None
     assert found.state == WARN and client in found.detail and cause in found.detail
     assert refused_share([reported(figures)]) == 0.8
     assert failures_of(figures).total() == 80
