@@ -126,16 +126,16 @@ def test_a_pause_a_slow_disk_and_a_slow_link_are_measured(kvctl: Kvctl):
         finally:
             os.kill(pid, signal.SIGCONT)
         history_when(kv, lambda h: any(s.pauses.max_ms > 500 for s in h.samples), "n2")
-        history_when(kv, lambda h: any(link.outliers for s in h.samples for link in s.links))
 
         with redis.Redis("127.0.0.1", port_of(kv, "redis")) as shop:
             shop.set("brief", "1", px=50)
             assert kvctl("fault", "slow-disk", "n1", "200ms", "--yes").code == 0
-            assert kvctl("fault", "delay", "n1", "60ms", "--yes").code == 0
+            assert kvctl("fault", "delay", "n1", "120ms", "--yes").code == 0
             shop.hset("cart", "milk", "1")
             shop.hget("cart", "milk")
             shop.keys()
-        history = history_when(kv, lambda h: h.samples[-1].links[0].min_rtt_ms >= 50)
+        history = history_when(kv, lambda h: h.samples[-1].links[0].min_rtt_ms >= 110)
+        assert any(link.outliers for sample in history.samples for link in sample.links)
         assert {entry.command for entry in history.slow} >= {b"HSET", b"HGET", b"KEYS"}
         history_when(kv, lambda h: any(s.syncs.max_ms >= 100 for s in h.samples))
         history_when(
