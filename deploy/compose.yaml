@@ -2,7 +2,7 @@
 name: kvnode
 
 x-image: &image
-  image: kvctl:0.9.0
+  image: kvctl:0.10.0
   read_only: true
   tmpfs: [/tmp]
   cap_drop: [ALL]

@@ -11,4 +11,4 @@ config      every limit and setting, with its unit and its reason
 __main__.py the command `kvnode`
 """
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"

@@ -13,7 +13,7 @@ resources:
 
 images:
   - name: kvctl
-    newTag: 0.9.0
+    newTag: 0.10.0
 
 # The Secret's name ends with a hash of these files, so after a change roll.sh restarts the pods.
 secretGenerator:
