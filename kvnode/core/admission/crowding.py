@@ -2,7 +2,8 @@
 
 Promises: a client beyond that is refused, and its request leaves no trace. One that has a request under way is
 not refused here: `overload.py` shares the room among those. Never: refuses while the node has time to spare, so
-a slow disk or a dead owner is no crowd; counts anything in good times. Input: arriving requests, ticks.
+a slow disk or a dead owner is no crowd; counts large requests that wait for memory, which small ones pass; counts
+anything in good times. Input: arriving requests, ticks.
 
     calm ── busy, and requests queue, at `CROWDED_LOOKS` in a row ──► crowded: `CLIENTS_MIN` may wait at first,
          ◄── nobody was refused for `CROWDED_FOR_MS` ───────────────  then as many as `CROWD_WAIT_MS` serve
@@ -97,7 +98,7 @@ class Crowding:
     def _requests_queue(self, now: Millis) -> bool:
         long_ago = now - config.QUEUED_MS
         old = sum(each[0] < long_ago for opened in self._open.values() for each in opened.values())
-        return old >= config.QUEUED_MIN
+        return old - self._local.memory.waiters >= config.QUEUED_MIN
 
     def _adjust(self, now: Millis) -> None:
         served = (
@@ -169,4 +170,5 @@ class Crowding:
         self._counted_at = self._local.now
         lone = len(self._open.get(SHARED_CLIENT, ()))
         others = (opened for client, opened in self._open.items() if client != SHARED_CLIENT)
-        self._waiting = lone + sum(len(opened) == 1 for opened in others)
+        clients = lone + sum(len(opened) == 1 for opened in others)
+        self._waiting = max(0, clients - self._local.memory.waiters)

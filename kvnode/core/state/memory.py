@@ -201,6 +201,11 @@ class MemoryBudget:
         """The part of that which is held in pools."""
         return sum([pool.used * pool.copies for pool in self._pools])
 
+    @property
+    def waiters(self) -> int:
+        """How many requests wait for memory."""
+        return sum(map(len, self._queues))
+
     def await_reply(self, request: RequestId) -> None:
         """A request holds memory until its reply leaves."""
         self.unanswered.setdefault(request, self._now)
@@ -235,7 +240,7 @@ class MemoryBudget:
         """What it adds to the counters of a report."""
         return {
             "request_memory_bytes": self.used,
-            "memory_waiters": sum(map(len, self._queues)),
+            "memory_waiters": self.waiters,
             "memory_waits": self.waits,
             "memory_refusals": self.refusals,
         }

@@ -3,8 +3,8 @@
 The disks are slow, so that requests queue inside the node. Whether its loop is busy is set by hand.
 """
 
+import itertools
 from collections import Counter
-from itertools import count
 
 from kvnode import config
 from kvnode.protocol import causes
@@ -18,14 +18,14 @@ CLIENTS = 150
 class Clients:
     """Redis clients of n1 that send one SET after the other."""
 
-    def __init__(self, *, is_busy):
+    def __init__(self, *, is_busy, count=CLIENTS):
         self.world = world = started(nodes=3)
-        self.is_busy, self._keys = is_busy, count()
+        self.is_busy, self._keys = is_busy, itertools.count()
         self.outcomes, self.refused = Counter(), {}
         for name in world.names:
             world.disk(name).commit = tenths(450), tenths(450)
         world.after_turn.append(self._seem_busy)
-        for place in range(CLIENTS):
+        for place in range(count):
             world.timeline.after(tenths(3 * place), self._send, world.node("n1").door.connect())
 
     def _seem_busy(self, machine):
@@ -73,6 +73,17 @@ def test_clients_with_many_requests_do_not_keep_the_others_out():
             (1, 2), (local.now, None, None)
         )
     assert clients.during(4_000)["done"] >= 3 * config.CLIENTS_MIN
+
+
+def test_clients_that_wait_for_memory_do_not_keep_the_others_out():
+    clients = Clients(is_busy=True, count=config.CLIENTS_MIN - 8)
+    local = clients.world.node("n1").local
+    local.memory.values.take("the oldest", local.memory.limit)
+    for number in range(4 * config.CLIENTS_MIN):
+        client = b"large %d" % number
+        local.activity.timed[client][1] = local.now, None, None
+        local.memory.values.wait(client, local.memory.limit, local.now + 60_000, bool)
+    assert set(clients.during(6_000)) == {"done"}
 
 
 def test_a_node_that_only_waits_for_its_disks_refuses_nobody():
