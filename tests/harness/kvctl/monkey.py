@@ -101,7 +101,7 @@ def named(name):
 
 def rows_of(values):
     if values and values[0].kind == "stream":
-        return Counter(values[0].value)
+        return Counter(values[0].shown)
     members = values[0].members if values else []
     return Counter(members.items() if isinstance(members, dict) else ((each,) for each in members))
 
