@@ -35,6 +35,7 @@ class Peers:
         "served",
         "sick",
         "silent",
+        "slow_disks",
         "stopping",
         "suspected",
     )
@@ -51,6 +52,8 @@ class Peers:
         self.sick: dict[NodeId, Millis] = {}
         """Peer whose link or disk is slow or lossy -> how long its answer would take (`liveness/health.py`).
         It is asked last, and never given up for that."""
+        self.slow_disks: set[NodeId] = set()
+        """The sick peers whose link is sound. They miss the deadlines of writes, and still answer reads."""
         self.excused_at: Millis = 0
         """When this node last stood still or did not read. No peer is blamed for an earlier request."""
         self.full: set[NodeId] = set()
@@ -147,9 +150,10 @@ class Peers:
 
         A peer that has answered a later request is not avoided: what lost the message is over.
         Neither is one that was asked with the last moment of a request's time, or whose answer this
-        node could not hear.
+        node could not hear. Nor is one with a slow disk, because reads would then be refused.
         """
-        if now - asked < config.BLAME_AFTER_MS or asked < self.excused_at:
+        is_excused = now - asked < config.BLAME_AFTER_MS or asked < self.excused_at
+        if is_excused or peer in self.slow_disks:
             return False
         return self.served.get(peer, asked) <= asked and self.avoid(peer, now)
 

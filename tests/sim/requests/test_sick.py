@@ -7,7 +7,7 @@ import pytest
 
 from kvnode import config
 from kvnode.config import Settings
-from kvnode.protocol.messages import Failed, KeepHint, Written
+from kvnode.protocol.messages import Failed, Got, KeepHint, Written
 from kvnode.protocol.types import LOCAL
 from kvnode.sim.cases.limits import scaled_bounds
 from kvnode.sim.judge.redis import ErrorReply
@@ -96,6 +96,18 @@ def test_a_node_that_has_stood_still_blames_neither_a_peer_nor_its_disk(ms):
 
 
 # ---- late owners
+
+
+@pytest.mark.parametrize("mode", ["eventual", "quorum", "strong"])
+def test_reads_go_on_while_writes_time_out_on_hanging_disks(mode):
+    world = started(nodes=3)
+    assert type(world.wait(world.put("old", "v", "n1", mode=mode)).result) is Written
+    world.run(1_000)
+    slow_disks(world, 60_000, "n2", "n3")
+    world.run(5_000)
+    for number in range(8):
+        assert type(world.wait(world.put(f"k{number}", "v", "n1", mode=mode)).result) is Failed
+        assert type(world.wait(world.get("old", "n1", mode=mode)).result) is Got
 
 
 def put_beside_late_owners(*, nodes=5, late_ms=60_000, settings=None, **options):
