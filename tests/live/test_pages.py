@@ -87,13 +87,22 @@ async def opened(devtools: str, page: Path, step: int = 1) -> AsyncIterator[Tab]
         assert loaded <= {page.as_uri(), "about:blank"} and not tab.errors
 
 
+async def address(tab: Tab) -> str:
+    """The browser's address, once it has followed the page."""
+    async with asyncio.timeout(WAIT_S):
+        while not await tab.value("location.href == document.querySelector('#address').href"):
+            await asyncio.sleep(0.05)
+    return await tab.value("location.hash")
+
+
 async def walk(tab: Tab) -> list[tuple[str, str]]:
     """The claim and the screen of every step, which are reached by the slider."""
     steps = []
     for number in range(1, int(await tab.value("slider.max")) + 1):
         await tab.value(f"slider.value = {number}; slider.dispatchEvent(new Event('input'))")
-        assert await tab.value("location.hash") == f"#{number}"
+        assert (await tab.text("#address")).startswith(f"{number} / ")
         steps.append((await tab.text("#claim"), await tab.text("#screen")))
+    assert await address(tab) == f"#{len(steps)}"
     return steps
 
 
@@ -111,7 +120,11 @@ def test_a_demo_can_be_stepped_through(kvctl: Kvctl, devtools: str, tmp_path: Pa
         async with opened(devtools, page) as tab:
             steps = await walk(tab)
             assert_shows_all_claims(steps, output)
+            await tab.press(
+                *["Home", "End"] * 125
+            )  # more changes of the address than Chromium takes
             await tab.press("Home", "ArrowRight", "ArrowRight", "ArrowLeft")
+            assert await address(tab) == "#2"
             assert await tab.text("#screen") == steps[1][1] != steps[2][1]
             await tab.press(" ")
             await tab.until("#address", "^(?!2 / )")
@@ -148,13 +161,13 @@ def test_a_question_waits_for_its_answer(kvctl: Kvctl, devtools: str, tmp_path: 
                 assert MARKUP in await tab.text(selector)
             assert "app.quit" in await tab.text("#caption")
             await tab.press("ArrowRight", "ArrowRight", " ")
-            assert await tab.value("location.hash") == "#3"
+            assert await address(tab) == "#3"
             assert (await tab.text("#claim"), await tab.text("#play")) == ("", "Play")
             await tab.press("a")
             await tab.until("#claim", r"b\) Nothing")
             assert "a) The value" in await tab.text("#verdict")
             assert "exit 5" in await tab.text("#screen")
-            outcome = await tab.value("location.hash")
+            outcome = await address(tab)
             await tab.value("location.hash = '#3'")
             await tab.until("#address", "^3 / ")
             await tab.click("#choices button:nth-child(2)")

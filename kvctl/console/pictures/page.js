@@ -1,5 +1,6 @@
 // The player of a saved page. `slides.py` writes the data. Only rows, which it has escaped, become markup.
 const FRAME_MS = 500;
+const ADDRESS_MS = 300; // browsers ignore an address that changes too often, as under a dragged slider
 const PNG_SCALE = 2;
 const LETTERS = "abcdef";
 const NO_ANSWER = -1;
@@ -15,6 +16,7 @@ let at = 0;
 let frame = 0;
 let stopsAt = null; // the step at which playing ends; null during a pause
 let timer = 0;
+let addressTimer = 0;
 
 function unpack(base64) {
   const bytes = Uint8Array.from(atob(base64), (char) => char.charCodeAt(0));
@@ -69,7 +71,8 @@ function showStep() {
   element("play").disabled = awaitsAnswer();
   element("back").disabled = at === 0;
   element("forward").disabled = at === last || awaitsAnswer();
-  if (location.hash !== `#${at + 1}`) location.replace(`#${at + 1}`);
+  clearTimeout(addressTimer);
+  addressTimer = setTimeout(() => history.replaceState(null, "", `#${at + 1}`), ADDRESS_MS);
 }
 
 // ---- moving
