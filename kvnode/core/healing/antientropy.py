@@ -539,7 +539,7 @@ class AntiEntropy:
         partitions = {exchange.partition for exchange in active}
         assert len(partitions) == len(active), f"one of {partitions} is exchanged twice at once"
         for one in active:
-            assert one.parked or self._local.now < one.due + config.SLOW_TICK_MS, (
+            assert one.parked or self._local.now < one.due + config.SLOW_TICKS_APART_MS, (
                 f"partition {one.partition} with {one.peer}: nothing ends it at {one.step}"
             )
 
