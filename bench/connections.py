@@ -134,7 +134,7 @@ async def _client(workload: Workload, address: str, outcomes: Counter[str]) -> N
     while True:
         try:
             await _serve(workload, address, outcomes)
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             outcomes[FAILED] += 1
             await asyncio.sleep(random.uniform(*PAUSE_S))
 

@@ -8,11 +8,10 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Generator
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 Command = tuple[str | bytes | int, ...]
-Job = Generator[list[Command], list[Any], None]
+Job = Generator[list[Command], list[Any]]
 
 ADD = """local id = redis.call('incr', KEYS[1])
 redis.call('hset', ARGV[1] .. id, 'data', ARGV[2]) redis.call('hget', KEYS[4], 'paused')
@@ -24,7 +23,7 @@ FINISH = """local job = ARGV[1] .. ARGV[2] redis.call('srem', KEYS[7], ARGV[2]) 
 return redis.call('lrem', KEYS[3], -1, ARGV[2]) + redis.call('del', job, job .. ':lock')"""
 
 
-def run(job: Generator[list[Command], Any, T], ask: Callable[[list[Command]], list[Any]]) -> T:
+def run[T](job: Generator[list[Command], Any, T], ask: Callable[[list[Command]], list[Any]]) -> T:
     """Carry out a job by a function that returns the replies to commands."""
     try:
         commands = next(job)

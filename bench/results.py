@@ -10,7 +10,6 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 from statistics import median
-from typing import TypeVar
 
 import msgspec
 
@@ -19,7 +18,6 @@ FILE = "bench/results.json"
 RELEASES = "bench/releases.json"
 """Version -> the digest of its code. `make release` adds to it."""
 
-T = TypeVar("T")
 Samples = dict[str, dict[str, list[float]]]
 """System -> quantity -> its value in each round."""
 
@@ -60,7 +58,7 @@ def commit(root: Path) -> str:
     try:
         changed = git("status", "--porcelain", "--", "*.py", "*.c", "*.lua")
         return git("rev-parse", "--short=8", "HEAD") + ("-dirty" if changed else "")
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return "unknown"
 
 
@@ -125,7 +123,7 @@ def ratios(values: Sequence[float], baseline: Sequence[float]) -> list[float]:
     return [value / base for value, base in zip(values, baseline, strict=True)]
 
 
-def in_turn(systems: Sequence[T], rounds: int) -> list[T]:
+def in_turn[T](systems: Sequence[T], rounds: int) -> list[T]:
     """Each system once per round. Each round begins with another one."""
     count = len(systems)
     return [systems[(first + step) % count] for first in range(rounds) for step in range(count)]

@@ -44,7 +44,7 @@ class JobWorker:
             try:
                 with closing(Guest(next(self._addresses))) as guest:
                     self._work(guest, hurry, stop)
-            except (OSError, hiredis.ReplyError):
+            except OSError, hiredis.ReplyError:
                 self.errors += 1
                 time.sleep(AGAIN_S)
 

@@ -99,12 +99,12 @@ def local_cluster_at(addresses: tuple[str, ...]) -> tuple[Path | None, bool]:
         return None, False
     try:
         files = list((endpoints.home() / "clusters").glob("*/cluster.json"))
-    except (endpoints.NoHome, OSError):
+    except endpoints.NoHome, OSError:
         return None, False
     for file in files:
         try:
             spec = msgspec.json.decode(file.read_bytes(), type=LocalSpec)
-        except (OSError, msgspec.MsgspecError):
+        except OSError, msgspec.MsgspecError:
             continue
         if any(node.address in here for node in spec.nodes) and endpoints.has_process(file.parent):
             return file.parent, spec.secure

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kvctl.client.admin.history import ClusterHistory
 from kvctl.client.blocking import Client
@@ -21,7 +21,6 @@ from kvnode import config
 
 DAY_MS = 86_400_000
 PLOT_REFRESH_MS = 30_000
-Digest = TypeVar("Digest")
 
 
 class Period(NamedTuple):
@@ -44,7 +43,7 @@ class Period(NamedTuple):
         return Period(self.length_ms, None if is_present else until_ms)
 
 
-class HistoryReader(Generic[Digest]):
+class HistoryReader[Digest]:
     """Fetches the history of a page's period, and renews the page when it has come."""
 
     def __init__(

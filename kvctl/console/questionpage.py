@@ -8,7 +8,7 @@ one. Never: blocks the console while it waits.
 
 from __future__ import annotations
 
-from typing import ClassVar, Generic
+from typing import ClassVar
 
 from textual import work
 
@@ -29,7 +29,7 @@ AGAIN = Key(
 )
 
 
-class QuestionPage(Page, Generic[Answer]):
+class QuestionPage[Answer](Page):
     """A page that shows the answer to one question."""
 
     WAITING_TEXT: ClassVar[str] = "waiting for the owners ..."

@@ -107,7 +107,7 @@ class InputDecoder:
             return []
         try:
             found = list(self._parser.feed(text)) if text else []
-        except (ValueError, ArithmeticError, LookupError):  # such as a key beyond Unicode
+        except ValueError, ArithmeticError, LookupError:  # such as a key beyond Unicode
             self._parser = XTermParser()
             return []
         return list(filter(_makes_sense, found))

@@ -78,8 +78,8 @@ class TerminalApp(App[None]):
             super().refresh_css(animate)
 
     def on_load(self) -> None:
-        """Start tasks lazily on every Python. From 3.12 on Textual starts them eagerly, and then an
-        `Input` of the first page is mounted before that page is on the screen stack.
+        """Start tasks lazily. Textual starts them eagerly, and then an `Input` of the first page is
+        mounted before that page is on the screen stack.
         """
         asyncio.get_running_loop().set_task_factory(None)
 

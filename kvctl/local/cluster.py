@@ -113,7 +113,7 @@ class Cluster:
         """This cluster with the nodes that cluster.json has now, if that can be read."""
         try:
             spec = msgspec.json.decode((self.path / "cluster.json").read_bytes(), type=ClusterSpec)
-        except (OSError, msgspec.MsgspecError):
+        except OSError, msgspec.MsgspecError:
             return self
         return Cluster(spec, self.path, isolated=self._isolated)
 
@@ -137,7 +137,7 @@ class Cluster:
             recorded = msgspec.json.decode(
                 (self.directory(name) / "pid.json").read_bytes(), type=Process
             )
-        except (FileNotFoundError, msgspec.MsgspecError):
+        except FileNotFoundError, msgspec.MsgspecError:
             return None
         return recorded if processes.alive(recorded) else None
 
@@ -286,7 +286,7 @@ class Cluster:
             return False
         try:
             return not self.spec.config or UNENFORCED not in read_toml(self.spec.config)
-        except (OSError, TomlError):  # the node refuses that file, and says why
+        except OSError, TomlError:  # the node refuses that file, and says why
             return False
 
     def end(self, name: str) -> bool:
@@ -572,7 +572,7 @@ def load(name: str) -> Cluster:
     path = cluster_path(name) / "cluster.json"
     try:
         return Cluster(msgspec.json.decode(path.read_bytes(), type=ClusterSpec))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         raise NoSuchObject(f"no local cluster is called {name}", "kvctl up") from None
     except msgspec.MsgspecError as error:
         raise Invalid(

@@ -170,7 +170,7 @@ def parse_score(given: Any) -> float:
     """The score that was typed. Raises `Invalid`."""
     try:
         score = float(given)
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         score = math.nan
     if math.isnan(score) or isinstance(given, bool):
         raise Invalid("a score is a number, inf or -inf")

@@ -9,7 +9,7 @@ Promises: a column is sorted by the value that it shows; an unknown value is `-`
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 from msgspec import Struct
 
@@ -44,7 +44,7 @@ class Row(Struct, frozen=True):
     """One value for each column; empty to sort by the text of the cells."""
 
 
-class TableField(Generic[Subject]):
+class TableField[Subject]:
     """A column, and how it is filled."""
 
     def __init__(
@@ -75,7 +75,7 @@ class TableField(Generic[Subject]):
         return cell, value if self._form else _untoned(cell)
 
 
-class TableFields(Generic[Subject]):
+class TableFields[Subject]:
     """All columns of a table."""
 
     def __init__(self, *fields: TableField[Subject]) -> None:

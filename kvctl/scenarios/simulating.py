@@ -17,7 +17,6 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TypeVar
 
 from msgspec import Struct
 
@@ -34,8 +33,6 @@ from kvnode.sim.presets import draw
 from kvnode.sim.runner import run_case
 from kvnode.sim.world.timeline import Tell
 
-Input = TypeVar("Input")
-Result = TypeVar("Result")
 SIMULATED_GARBAGE = 200_000
 """New objects of a run after which Python looks for circles among them."""
 
@@ -127,7 +124,7 @@ def run_all(seeds: Iterable[int], wanted: Wanted, jobs: int) -> Iterator[Verdict
     return on_all_cores(partial(run_one, wanted=wanted), list(seeds), jobs)
 
 
-def on_all_cores(
+def on_all_cores[Input, Result](
     simulate: Callable[[Input], Result], inputs: Sequence[Input], jobs: int
 ) -> Iterator[Result]:
     """Run one simulation for each input in so many processes, and yield the results in order."""
@@ -155,7 +152,7 @@ def on_all_cores(
             raise
 
 
-def _run_next(simulate: Callable[[Input], Result], given: Input) -> Result:
+def _run_next[Input, Result](simulate: Callable[[Input], Result], given: Input) -> Result:
     """Run a simulation, and give back the memory of its world, which is one large circle.
 
     A run makes many objects and few circles among them. To look for those meanwhile, as often as Python

@@ -25,7 +25,6 @@ from kvctl.client.admin import conversion
 from kvctl.client.call import Call, Outcome
 from kvctl.client.errors import (
     Indeterminate,
-    Invalid,
     KvError,
     NoEndpoint,
     Refused,
@@ -137,10 +136,8 @@ def extended(chain: BackupChain | None, snapshot: ClusterSnapshot) -> BackupChai
 
 @cache
 def _interpreter() -> Interpreter:
-    try:
-        from kvnode.shell.lua.interpreter import Interpreter
-    except ImportError as error:
-        raise Invalid("scripts need the package lupa", "pip install lupa") from error
+    from kvnode.shell.lua.interpreter import Interpreter
+
     return Interpreter(secret=0)
 
 
@@ -193,7 +190,7 @@ class SimTools:
 
         try:
             entries, released = self._take(SimMembers(world, note))
-        except (Unavailable, Refused):
+        except Unavailable, Refused:
             return None
         except KvError as error:
             raise AssertionError(error.message) from error

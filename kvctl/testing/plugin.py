@@ -34,7 +34,7 @@ def _configured_nodes(config: pytest.Config) -> str:
 
     try:
         return str(config.getini("kv_cluster_nodes"))
-    except (TypeError, pytest.UsageError):  # in TOML, pytest 9 allows an option only one type
+    except TypeError, pytest.UsageError:  # in TOML, pytest 9 allows an option only one type
         assert config.inipath is not None
         tables = tomllib.loads(config.inipath.read_text("utf-8"))
         if config.inipath.name not in ("pytest.toml", ".pytest.toml"):
@@ -77,7 +77,7 @@ def kv_cluster(
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
     """Add the cluster's recent events to the report of a failure."""
     report = (yield).get_result()
     cluster = getattr(item, "kvctl_cluster", None)

@@ -163,5 +163,5 @@ class TlsSocket(ssl.SSLSocket):
 def _or_blocked(operation: Callable[..., Any], *args: Any) -> Any:
     try:
         return operation(*args)
-    except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
+    except ssl.SSLWantReadError, ssl.SSLWantWriteError:
         raise BlockingIOError from None

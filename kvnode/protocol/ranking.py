@@ -9,14 +9,10 @@ See docs/internals/hedging.md, and Dean and Barroso, "The Tail at Scale" (2013).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Generic, TypeVar
 
 from kvnode import config
 from kvnode.protocol.ring import Member
 from kvnode.protocol.types import Millis
-
-Node = TypeVar("Node", bound=str)
-"""A node's name, or in a client its address."""
 
 
 def outside_rack(members: Iterable[Member], rack: str) -> list[Member]:
@@ -24,7 +20,7 @@ def outside_rack(members: Iterable[Member], rack: str) -> list[Member]:
     return [member for member in members if member.rack != rack] if rack else []
 
 
-class Ranking(Generic[Node]):
+class Ranking[Node: str]:
     """Orders nodes by health, then by speed, then by rack."""
 
     __slots__ = ("remote", "slow")

@@ -42,7 +42,7 @@ def check_conversion(data: Path, me: str, seeds: Iterable[str], key: CurveKey | 
     """Raise `StoreFailed` if the directory needs a conversion, and a member is too old for this node."""
     try:
         ring = _ring_before_conversion(data / LOG)
-    except (sqlite3.Error, ValueError, MemoryError, msgspec.MsgspecError, StoreFailed):
+    except sqlite3.Error, ValueError, MemoryError, msgspec.MsgspecError, StoreFailed:
         return  # the directory is new, or the engine names its damage
     if ring is None:
         return

@@ -7,11 +7,12 @@ you commit them. One console visits all screens, because starting it takes longe
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable
 
 import pytest
-from pytest_textual_snapshot import SVGImageExtension
 from syrupy.assertion import SnapshotAssertion
+from syrupy.extensions.single_file import SingleFileSnapshotExtension, WriteMode
 
 from kvctl.client.blocking import Client
 from kvctl.console.app import Console
@@ -54,6 +55,16 @@ def nothing_depends_on_chance_or_the_user(monkeypatch, tmp_path):
     """The key of `play` is random, and the user may have chosen a theme."""
     monkeypatch.setattr("secrets.token_hex", lambda size: "5a" * size)
     monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
+
+
+class SVGImageExtension(SingleFileSnapshotExtension):
+    """A picture in a file of its own, without the checksum that Rich puts into its names."""
+
+    file_extension = "svg"
+    _write_mode = WriteMode.TEXT
+
+    def serialize(self, data, **options):
+        return re.sub(r"terminal-\d+-", "terminal-", data)
 
 
 class Lister(Asker):

@@ -42,7 +42,7 @@ def get(port: int, path: str) -> tuple[int, str]:
         connection.request("GET", path)
         response = connection.getresponse()
         return response.status, response.read().decode()
-    except (ConnectionError, IncompleteRead):
+    except ConnectionError, IncompleteRead:
         return 0, ""
     finally:
         connection.close()

@@ -17,7 +17,6 @@ from kvnode.core.values.store import Aside
 from kvnode.protocol.ring import Ring
 from kvnode.shell.engines import open_engine
 from kvnode.shell.store import Engine
-from tests.harness.archives import extract_all
 from tests.harness.shell.store import wait
 from tools.live.procs import free_ports
 
@@ -49,7 +48,7 @@ def unpack(
     `inspect` gets each node's name and its open engine, which the archive's name tells.
     """
     with tarfile.open(archive) as packed:
-        extract_all(packed, home)
+        packed.extractall(home)
     folder, name = home / "clusters" / "local", archive.name.partition(".")[0]
     ports = free_ports(len(NODES), in_a_row=True, beside=DOOR_PORTS)
     moved = {

@@ -25,7 +25,6 @@ from kvnode.shell.disk.format import encode_meta
 from kvnode.shell.disk.space import DiskSpace
 from kvnode.shell.engines import open_engine
 from kvnode.shell.store import StoreFailed
-from tests.harness.archives import extract_all
 from tests.harness.fronts.groups import described, fill
 from tests.harness.fronts.one_dict import Store
 from tests.harness.shell import rot
@@ -47,7 +46,7 @@ TURN_OF = dict.fromkeys(range(20), 1) | {number: 2 for number in range(20, 60) i
 
 def unpack(name, number, path):
     with tarfile.open(Path(__file__).with_name("formats") / f"{name}-{number}.tar.xz") as archive:
-        extract_all(archive, path)
+        archive.extractall(path)
 
 
 def assert_whole(engine):

@@ -75,7 +75,7 @@ def run_schedule(
         cutoff_ms = retention_cutoff(keep_ms, time.time_ns() // 1_000_000, clocks)
         try:
             path = schedule.add(take, cluster_id, cutoff_ms)
-        except (KvError, OSError):
+        except KvError, OSError:
             _prune(ctl, schedule, cluster_id, cutoff_ms)  # the disk may be full
             raise
         _show_taken(ctl, path)

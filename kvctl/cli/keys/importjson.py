@@ -75,7 +75,7 @@ class RecordCheck:
         """Look at one record. One that is only malformed is left to be reported by itself."""
         try:
             record = DECODER.decode(text)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return
         if not isinstance(record, Members) or not any(name for name, _ in record):
             return

@@ -42,7 +42,7 @@ def last(cluster_id: int) -> Printed | None:
     """
     try:
         return msgspec.json.decode(_path(cluster_id).read_bytes(), type=Printed)
-    except (FileNotFoundError, NotADirectoryError, msgspec.MsgspecError):
+    except FileNotFoundError, NotADirectoryError, msgspec.MsgspecError:
         return None
 
 

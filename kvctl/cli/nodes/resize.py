@@ -7,7 +7,7 @@ processes kvctl does not own.
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -74,7 +74,7 @@ def resize(
         cluster = _show_moves(client, epoch)
         stopped = steps.retire(client, local, cluster)
     members = [member.id for member in cluster.ring.members]
-    data = _figures(planned) | {"members": members, "stopped": stopped}
+    data: dict[str, Any] = _figures(planned) | {"members": members, "stopped": stopped}
     data["took_ms"] = round((time.monotonic() - begun) * 1000)
     row = (
         str(len(members)),

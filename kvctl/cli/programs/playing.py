@@ -10,7 +10,7 @@ import os
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, BinaryIO, TypeVar
+from typing import TYPE_CHECKING, Annotated, BinaryIO
 
 import typer
 
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from kvctl.console.player import PlayerConsole
     from kvctl.console.story import Story
 
-AnyPlayer = TypeVar("AnyPlayer", bound="PlayerConsole")
 Html = Annotated[
     Path | None,
     typer.Option("--html", metavar="FILE", help="Save it as one web page. Needs no terminal."),
@@ -39,7 +38,9 @@ def refuse_beside_html(html: Path | None, **flags: bool) -> None:
 
 
 @contextmanager
-def story_console(story: Story, kind: type[AnyPlayer]) -> Iterator[AnyPlayer]:
+def story_console[AnyPlayer: "PlayerConsole"](
+    story: Story, kind: type[AnyPlayer]
+) -> Iterator[AnyPlayer]:
     """A console of a story's cluster. Its commands see no other cluster."""
     from kvctl.scenarios.sandbox import inside
     from kvctl.target import Target

@@ -8,7 +8,7 @@ with a note. Never: overwrites a file without `--force`.
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -63,7 +63,7 @@ def _view(found: Summary, out: Path) -> View:
     from kvctl.facts.durations import span, took
     from kvctl.output import Table, View, show, utc
 
-    data = found.json() | {"html": str(out)}
+    data: dict[str, Any] = found.json() | {"html": str(out)}
     rows = [
         ("cluster", show(found.cluster)),
         ("from", utc(found.since_ms) or "-"),

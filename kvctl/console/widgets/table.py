@@ -147,7 +147,7 @@ class KeyTable(Toned, ScrollView, can_focus=True):
         wanted = text.removeprefix("!")
         try:
             self._pattern = re.compile(wanted, re.IGNORECASE) if wanted else None
-        except (re.error, OverflowError, RecursionError, ValueError):
+        except re.error, OverflowError, RecursionError, ValueError:
             self._pattern = re.compile(re.escape(wanted), re.IGNORECASE)
         self._arrange()
 

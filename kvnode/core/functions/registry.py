@@ -7,7 +7,7 @@ No name has two meanings. Never: knows a protocol.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from msgspec import Struct
 
@@ -31,7 +31,6 @@ from kvnode.protocol import causes
 from kvnode.protocol.redis.kinds import HEAD_KINDS
 from kvnode.protocol.transactions import CLIENT_READS
 
-T = TypeVar("T")
 UNKNOWN = Outcome(Problem.of(causes.UNKNOWN_FUNCTION(), aborts=True))
 """Another node may be newer, and ask for a function that came later."""
 
@@ -208,7 +207,7 @@ def _refuse_heads(keys: Sequence[bytes], held: Mapping[bytes, Content]) -> None:
         raise Refused(NEEDS_PAGES)
 
 
-def _merged(tables: Iterable[Mapping[bytes, T]]) -> dict[bytes, T]:
+def _merged[T](tables: Iterable[Mapping[bytes, T]]) -> dict[bytes, T]:
     merged: dict[bytes, T] = {}
     for table in tables:
         assert merged.keys().isdisjoint(table), f"declared twice: {merged.keys() & table.keys()}"

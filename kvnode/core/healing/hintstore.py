@@ -119,7 +119,7 @@ class HintStore:
             for heir in heirs:
                 if heir not in (me, owner):
                     self._inherit(heir, key, hint)
-        except (Unreadable, msgspec.ValidationError):
+        except Unreadable, msgspec.ValidationError:
             return False
         if owner == me or owner not in heirs:
             self.drop(owner, key)

@@ -8,15 +8,12 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from typing import Generic, TypeVar
 
 from kvnode.protocol.notifications import Publication, Topic, TopicKind
 from kvnode.protocol.redis.patterns import compiled
 
-L = TypeVar("L")
 
-
-class TopicIndex(Generic[L]):
+class TopicIndex[L]:
     """Topics and their listeners."""
 
     def __init__(self) -> None:

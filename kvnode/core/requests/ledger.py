@@ -11,7 +11,6 @@ late answers are still seen.
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Generic, TypeVar
 
 from kvnode import config
 from kvnode.core.requests.quorum import GetQuorum, PutQuorum, Quorum
@@ -30,10 +29,8 @@ from kvnode.protocol.types import EVENTUAL, QUORUM, Address, Millis, NodeId
 ME = NodeId("")
 """How a quorum names this node itself."""
 
-Q = TypeVar("Q", bound=Quorum)
 
-
-class Ledger(Generic[Q]):
+class Ledger[Q: Quorum]:
     """The reads, or the writes, that this node coordinates."""
 
     __slots__ = ("_deadlines", "_letter", "_local", "quorums", "rids")

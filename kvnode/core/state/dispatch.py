@@ -26,12 +26,12 @@ Handled = tuple[type, Handler]
 """One row: a type of message and its handler."""
 
 
-def from_client(kind: type[M], handler: Callable[[ClientId, M], object]) -> Handled:
+def from_client[M](kind: type[M], handler: Callable[[ClientId, M], object]) -> Handled:
     """What is done with a message of this type from a client."""
     return kind, handler
 
 
-def from_node(kind: type[M], handler: Callable[[NodeId, M], object]) -> Handled:
+def from_node[M](kind: type[M], handler: Callable[[NodeId, M], object]) -> Handled:
     """What is done with a message of this type from another node, or from this one."""
     return kind, handler
 

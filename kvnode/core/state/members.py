@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
 from enum import Enum, auto
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from msgspec import Struct
 
@@ -27,7 +27,6 @@ from kvnode.core.state.ringchange import RingChange, RingStage, ring_hook
 from kvnode.protocol.messages import Message, RegisterRead, ReplicaRead, ReplicaRefused, Votes
 from kvnode.protocol.types import Millis, NodeId
 
-Answer = TypeVar("Answer")
 UNREACHABLE, NO_ANSWER = "unreachable", "no answer"
 WHOLE_RING = -1
 """In place of a partition: any new ring ends the inquiry."""
@@ -59,7 +58,7 @@ class Wait(Enum):
     """It asks the best member first, and the next one if that is late or not enough."""
 
 
-class Inquiry(Struct, Generic[Answer], eq=False):
+class Inquiry[Answer](Struct, eq=False):
     """One question to some members, and what they have answered."""
 
     nodes: Iterable[NodeId]

@@ -15,7 +15,6 @@ Beyond that a pass takes its time from the budget for background work.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Generic, TypeVar
 
 from kvnode import config
 from kvnode.core.state.budget import Background
@@ -23,12 +22,11 @@ from kvnode.core.state.local import Local
 from kvnode.core.values.store import Unreadable
 from kvnode.protocol.types import Millis, WallMillis
 
-Row = TypeVar("Row")
 NOT_DUE: WallMillis = config.FOREVER_MS
 """The due time of a row that stays."""
 
 
-class Sweep(Generic[Row]):
+class Sweep[Row]:
     """The passes over one node's records, or over its registers."""
 
     def __init__(

@@ -6,17 +6,14 @@ Promises: plain values. Never: reads or writes a file: `rowfile.py` does.
 from __future__ import annotations
 
 from collections.abc import Container
-from typing import Generic, TypeVar
 
 from msgspec import Struct
 
 from kvnode.core.values.versions import Held
 from kvnode.protocol.types import Time
 
-T = TypeVar("T")
 
-
-class EngineJob(Struct, Generic[T], eq=False):
+class EngineJob[T](Struct, eq=False):
     """Work that an engine does outside the loop."""
 
     result: T | None = None

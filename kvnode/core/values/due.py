@@ -74,7 +74,7 @@ def _bounded(wall: int) -> WallMillis:
     return 0 if wall < 0 else wall if wall < config.FOREVER_MS else config.FOREVER_MS
 
 
-def due_in_memory(
+def due_in_memory[Row](
     rows: Mapping[bytes, Row],
     due_of: Callable[[Row], DueTime | None],
     wall: WallMillis,

@@ -117,7 +117,7 @@ def check_file(file: IncomingFile, rest: Callable[[], object]) -> CheckedRows | 
             )
         for some in _within(rows.registers, slots, rest):
             checked.registers.update({key: _with_own_head(key, kept, latest) for key, kept in some})
-    except (BadFile, msgspec.MsgspecError):
+    except BadFile, msgspec.MsgspecError:
         return None
     return checked
 

@@ -447,8 +447,8 @@ class RedisConnection(Connection):
                     self.usage.deletes += len(command) - 2
                 request = request_of(spec, command[1:], next(self._seeds))
             case Handler.CONNECTION:
-                request = getattr(self, spec.code)(args)
-                return request
+                own: Request = getattr(self, spec.code)(args)
+                return own
             case Handler.SCRIPT:
                 request = getattr(self._scripts, spec.code)(args)
             case Handler.STATELESS:

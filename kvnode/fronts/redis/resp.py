@@ -148,7 +148,7 @@ class Requests:
                     return None
                 used += len(spelled)
                 commands.append(command)
-        except (hiredis.ProtocolError, TypeError):
+        except hiredis.ProtocolError, TypeError:
             return None
         rest = held[used:]
         if rest and (not rest.startswith(b"*") or len(rest) > config.BULK_BYTES_MAX):

@@ -56,7 +56,7 @@ def unpack_collection(kind: int, value: bytes) -> Any:
     """The dict or list in a value of this kind; None if it is no such value."""
     try:
         return _DECODERS[kind].decode(value)
-    except (msgspec.MsgspecError, KeyError):
+    except msgspec.MsgspecError, KeyError:
         return None
 
 

@@ -17,7 +17,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, suppress
 from itertools import chain, compress, repeat
 from operator import attrgetter, not_
-from typing import TypeVar
 
 from kvnode.core.values.bulk import CheckedRows, EngineJob, HandedBack, IncomingFile
 from kvnode.core.values.hashtree import SLOT_LEAVES, HashTree, leaves_of
@@ -33,8 +32,6 @@ from kvnode.shell.sqlite.flushthread import FlushThread, NewRows
 from kvnode.shell.sqlite.layers import UNUSABLE, Layers
 from kvnode.shell.sqlite.steps import slices
 from kvnode.shell.sqlite.table import Table
-
-T = TypeVar("T")
 
 
 class Ingest:
@@ -219,7 +216,7 @@ def _is_new(table: Table) -> bool:
     return not any(table.rows(b"", b"", 1, registers=kind)[0] for kind in (False, True))
 
 
-def _columns(
+def _columns[T](
     rows: dict[bytes, T], rest: Callable[[], None]
 ) -> Iterator[tuple[list[bytes], list[T]]]:
     """Keys and their rows, some at a time."""

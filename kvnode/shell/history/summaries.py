@@ -10,7 +10,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from functools import reduce
 from heapq import nlargest
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -26,7 +26,7 @@ from kvnode.protocol.measurements import (
     rounded_ms,
 )
 
-Part = TypeVar("Part", ClientFigures, KeyFigures, LinkFigures, NodeSample, Timing)
+type Figures = ClientFigures | KeyFigures | LinkFigures | NodeSample | Timing
 
 LATEST = {
     *("until_ms", "boot", "keys", "hints", "rss_bytes", "connections", "peer", "client", "key"),
@@ -99,7 +99,9 @@ def worst_links(links: Iterable[LinkFigures]) -> tuple[LinkFigures, ...]:
     return tuple(sorted(worst, key=attrgetter("peer")))
 
 
-def _leaders(parts: Sequence[Part], ranks: Iterable[Callable[[Part], float]]) -> tuple[Part, ...]:
+def _leaders[Part: Figures](
+    parts: Sequence[Part], ranks: Iterable[Callable[[Part], float]]
+) -> tuple[Part, ...]:
     leaders = {
         id(part): part
         for rank in ranks
@@ -109,7 +111,9 @@ def _leaders(parts: Sequence[Part], ranks: Iterable[Callable[[Part], float]]) ->
     return tuple(leaders.values())
 
 
-def _by_name(parts: Iterable[Part], field: str, add: Callable[[Part, Part], Part]) -> list[Part]:
+def _by_name[Part: Figures](
+    parts: Iterable[Part], field: str, add: Callable[[Part, Part], Part]
+) -> list[Part]:
     totals: dict[Hashable, Part] = {}
     for part in parts:
         name = getattr(part, field)
@@ -117,7 +121,7 @@ def _by_name(parts: Iterable[Part], field: str, add: Callable[[Part, Part], Part
     return list(totals.values())
 
 
-def _combined(earlier: Part, later: Part, **fields: Any) -> Part:
+def _combined[Part: Figures](earlier: Part, later: Part, **fields: Any) -> Part:
     for name in later.__struct_fields__:
         if name not in fields and name not in LATEST:
             fields[name] = _combined_field(name, getattr(earlier, name), getattr(later, name))

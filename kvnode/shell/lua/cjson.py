@@ -20,7 +20,7 @@ from kvnode.shell.lua.values import LuaLimit, LuaMisuse, number_in, printed
 _TOKEN = re.compile(
     r"""(?is)"(?:[^"\\]|\\.)*+"?|[-+]?(?:inf(?:inity)?|nan)|[-+\d][\w.]*(?:(?<=[ep])[-+][\w.]*)*"""
 )
-"""A string, or what may be a number. Python 3.11.2 misreads a lookbehind in a possessive group."""
+"""A string, or what may be a number."""
 _JSON_NUMBER = re.compile(r"-?(?:(?:0|[1-9]\d*)(?:\.\d*)?|\.\d+)(?:[eE][-+]?\d+)?")
 """The numbers that cjson reads also after `decode_invalid_numbers(false)`."""
 _SPECIAL = re.compile(rb'[\x00-\x1f"\\/\x7f]')

@@ -86,7 +86,7 @@ def _for_lua(
             if isinstance(misuse, LuaLimit):
                 refusals[text] = Problem(str(misuse), aborts=True)
             return None, text
-        except (TypeError, ValueError, OverflowError):
+        except TypeError, ValueError, OverflowError:
             return None, b"wrong number or type of arguments"
         except MemoryError:
             refusals[b"not enough memory"] = OVER_MEMORY

@@ -16,7 +16,6 @@ import subprocess
 import sys
 import tempfile
 import time
-from importlib.util import find_spec
 from struct import Struct
 
 import msgspec
@@ -37,7 +36,6 @@ IN, OUT = 1, 2
 INHERITED = ("PYTHONHOME", "LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH")
 """What Python may need to start. Nothing else of the node's environment is passed on."""
 
-NO_LUPA = Problem.of(causes.LUA_MISSING())
 OVER_TIME = refused_read(causes.SCRIPT_OVER_TIME(seconds=config.SCRIPT_CPU_S))
 CRASHED = refused_read(causes.SCRIPT_CRASHED())
 TOO_BIG = refused_read(causes.SCRIPT_INPUT_TOO_LARGE())
@@ -145,12 +143,9 @@ class LuaProcess:
 
     def _start(self) -> None:
         try:
-            problem = NO_LUPA if find_spec("lupa") is None else None
-            self._child = None if problem else LuaChild()
+            self._child = LuaChild()
         except OSError as error:
             problem = Problem.of(causes.LUA_NOT_STARTED(problem=error.strerror))
-        if self._child is None:
-            assert problem is not None
             self._refuse(problem, list(self._open))
         else:
             self._child.unsent += b"".join(map(framed, self._open.values()))

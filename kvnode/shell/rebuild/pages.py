@@ -145,7 +145,7 @@ class PageFile:
         for at in dict.fromkeys(struct.unpack_from(f">{count}H", page, header_bytes)):
             try:
                 yield self._cell(page, at)
-            except (IndexError, ValueError):
+            except IndexError, ValueError:
                 continue
 
     def _cell(self, page: bytes, at: int) -> Cell:

@@ -24,7 +24,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, compress, filterfalse, islice
 from operator import attrgetter, getitem, itemgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -65,9 +65,7 @@ LASTING = frozenset({PLAIN, PLAIN | AHEAD})
 """The kinds of registers without a due time."""
 DueEntries = dict[bytes, DueTime | None]
 """Key -> its new entry in the index of due rows; None removes one."""
-Sortable = TypeVar("Sortable", bytes, HintKey, tuple[int, bytes])
 Columns = tuple[list[Any], list[Any], list[Any]]
-T = TypeVar("T")
 Rest = Callable[[], None]
 """Called every so many keys of a pass that may make no statement."""
 
@@ -246,7 +244,7 @@ def meta_step(name: str, number: int) -> Statement:
     return Statement("INSERT OR REPLACE INTO meta VALUES (?, ?)", (name, row), inserts=1)
 
 
-def without(rows: dict[bytes, T], keys: set[bytes]) -> dict[bytes, T]:
+def without[T](rows: dict[bytes, T], keys: set[bytes]) -> dict[bytes, T]:
     """These rows, less those of some keys."""
     return {key: row for key, row in rows.items() if key not in keys} if keys else rows
 
@@ -267,7 +265,7 @@ def fact_steps(facts: dict[str, bytes]) -> Iterator[Statement]:
             yield Statement("DELETE FROM facts WHERE name=?", (name,))
 
 
-def _by_size(
+def _by_size[T](
     pages: Iterable[list[bytes]], values: dict[bytes, T], size: Callable[[list[T]], int]
 ) -> Iterator[tuple[list[bytes], list[T]]]:
     """Keys and their values, cut to `FLUSH_BYTES` or to one key: to encode them is to copy them."""
@@ -369,7 +367,7 @@ def saved_leaves(
         yield dict(zip(some, rows, strict=True)), some[-1] + 1
 
 
-def slices(those: Iterable[T], rest: Rest) -> Iterator[list[T]]:
+def slices[T](those: Iterable[T], rest: Rest) -> Iterator[list[T]]:
     """All of these, some at a time, with a chance to rest after each slice."""
     left = iter(those)
     while some := list(islice(left, 4 * config.FLUSH_ROWS)):
@@ -377,7 +375,9 @@ def slices(those: Iterable[T], rest: Rest) -> Iterator[list[T]]:
         rest()
 
 
-def in_order(keys: Iterable[Sortable], rest: Rest, count: int = 0) -> Iterator[list[Sortable]]:
+def in_order[Sortable: (bytes, HintKey, tuple[int, bytes])](
+    keys: Iterable[Sortable], rest: Rest, count: int = 0
+) -> Iterator[list[Sortable]]:
     """Sort keys without holding the interpreter for one long sort, and give them `count` at a time, or
     `FLUSH_ROWS`. Short runs are sorted first. A sample cuts them into short ranges, each sorted by itself.
     """

@@ -15,7 +15,7 @@ from functools import partial
 from itertools import chain, pairwise
 from pathlib import Path
 from types import NoneType
-from typing import Any, TypeVar
+from typing import Any
 
 from kvnode import config
 from kvnode.core.values.damage import TableHealth
@@ -77,8 +77,6 @@ ROWS_AT_ONCE = config.SQL_VARIABLES_MAX // 2
 
 READ_ERRORS = (sqlite3.Error, UnicodeError, MemoryError)
 """What a query raises on a damaged page."""
-
-T = TypeVar("T")
 
 
 class Table(ABC):
@@ -592,7 +590,7 @@ def whole_row(connection: sqlite3.Connection, value: object) -> bytes:
         return b""
 
 
-def in_chunks(those: Sequence[T]) -> Iterator[Sequence[T]]:
+def in_chunks[T](those: Sequence[T]) -> Iterator[Sequence[T]]:
     """All of these, in pieces that one statement can look up."""
     for at in range(0, len(those), ROWS_AT_ONCE):
         yield those[at : at + ROWS_AT_ONCE]

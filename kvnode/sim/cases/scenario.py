@@ -30,7 +30,7 @@ import re
 import unicodedata
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec import Struct, field
@@ -60,7 +60,6 @@ from kvnode.sim.cases.case import (
 )
 from kvnode.sim.world.clock import derive
 
-Read = TypeVar("Read")
 _WORDS = ("kind", "mode", "via", "node", "peer", "from", "to", "part")
 LASTS = "5s"
 NODES_MAX, SECONDS_MAX, OPS_MAX, FAULTS_MAX = 64, 86_400, 5_000_000, 100_000
@@ -221,7 +220,7 @@ def _words_in_lower_case(raw: dict[str, Any]) -> dict[str, Any]:
     return raw
 
 
-def _read(raw: object, kind: type[Read], where: str) -> Read:
+def _read[Read](raw: object, kind: type[Read], where: str) -> Read:
     """Read one table of the file. Raises `ScenarioWrong`."""
     try:
         return convert(raw, kind, where)

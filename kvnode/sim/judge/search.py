@@ -23,7 +23,7 @@ from collections import deque
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import accumulate
 from operator import attrgetter, or_
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from msgspec import Struct
 
@@ -31,15 +31,12 @@ FOREVER = 1 << 62
 STEPS_MAX = 10_000_000
 """Steps of one search. A history that needs more is not checked, and does not pass."""
 
-OpT = TypeVar("OpT")
-StateT = TypeVar("StateT")
-
 
 class TooMuch(Exception):
     """The search needs more steps than it is allowed."""
 
 
-class Interval(Struct, Generic[OpT], kw_only=True, eq=False):
+class Interval[OpT](Struct, kw_only=True, eq=False):
     """An operation, and the times between which it may take effect."""
 
     op: OpT
@@ -54,7 +51,7 @@ class Interval(Struct, Generic[OpT], kw_only=True, eq=False):
     """Equal for unknown operations that no reply can tell apart."""
 
 
-class Model(Generic[OpT, StateT]):
+class Model[OpT, StateT]:
     """The sequential specification of a store."""
 
     initial: StateT
@@ -78,7 +75,7 @@ class Model(Generic[OpT, StateT]):
         return unknown
 
 
-class Prefix(NamedTuple, Generic[StateT]):
+class Prefix[StateT](NamedTuple):
     """The beginning of an order. Answered operations are numbered by their ends."""
 
     first: int
@@ -92,7 +89,7 @@ class Prefix(NamedTuple, Generic[StateT]):
     state: StateT
 
 
-class Search(Generic[OpT, StateT]):
+class Search[OpT, StateT]:
     """One search through one history."""
 
     def __init__(

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from functools import cache
 
-import pytest
-
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
 
 
 @cache
 def _interpreter():
-    pytest.importorskip("lupa")
     from kvnode.shell.lua.interpreter import Interpreter
 
     return Interpreter()

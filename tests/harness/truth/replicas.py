@@ -207,7 +207,7 @@ def look(home: Path, client: Client, record: Record, keys: Iterable[bytes]) -> T
             _read_ring(client, truth)
             for key in keys:
                 _read_key(client, truth, key)
-    except (KvError, psutil.NoSuchProcess):
+    except KvError, psutil.NoSuchProcess:
         return None
     return truth
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -57,13 +56,11 @@ from kvnode.protocol.redis.kinds import (
 from kvnode.protocol.redis.pages import name_key, unpack_leaf
 from kvnode.protocol.types import HASH
 
-T = TypeVar("T")
 
-
-def _decoded(packed: bytes, form: type[T]) -> T:
+def _decoded[T](packed: bytes, form: type[T]) -> T:
     try:
         return msgspec.msgpack.decode(packed, type=form)
-    except (msgspec.MsgspecError, RecursionError, UnicodeDecodeError):
+    except msgspec.MsgspecError, RecursionError, UnicodeDecodeError:
         raise Refused(SYNTAX) from None
 
 

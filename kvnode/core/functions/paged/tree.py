@@ -17,7 +17,7 @@ from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import accumulate
 from operator import attrgetter
-from typing import Any, TypeAlias, TypeVar, final
+from typing import Any, TypeAlias, final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -28,7 +28,6 @@ from kvnode.core.functions.paged.reader import DAMAGED, PageReader, PagesMissing
 from kvnode.protocol import causes
 from kvnode.protocol.redis.pages import Child
 
-T = TypeVar("T")
 Items: TypeAlias = list[Any]
 """The entries of a leaf, or the children of a branch."""
 
@@ -60,7 +59,7 @@ def size_of(items: Items, height: int = 0) -> int:
     return sum(map(len, items)) + ENTRY_OVERHEAD * len(items)
 
 
-def each_of(function: Callable[..., T], calls: Iterable[tuple[Any, ...]]) -> list[T]:
+def each_of[T](function: Callable[..., T], calls: Iterable[tuple[Any, ...]]) -> list[T]:
     """The results of several calls. All are made even if one lacks pages, so that all are noted."""
     results, complete = [], True
     for args in calls:

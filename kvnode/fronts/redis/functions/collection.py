@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from hashlib import shake_128
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 from kvnode import config
 from kvnode.core.functions.content import (
@@ -41,7 +41,6 @@ from kvnode.protocol.redis.kinds import (
 )
 from kvnode.protocol.redis.patterns import matches
 
-T = TypeVar("T")
 Named: TypeAlias = dict[bytes, Any] | PagedDict
 """A hash, a set or a sorted set."""
 
@@ -94,7 +93,7 @@ def holding(content: Content, kind: int, items: Any, *, ordered: bool = True) ->
     return Content(pack_collection(items), content.expires_at, content.flags, kind)
 
 
-def whole(held: dict[bytes, T] | PagedDict) -> dict[bytes, T]:
+def whole[T](held: dict[bytes, T] | PagedDict) -> dict[bytes, T]:
     """All elements of a hash, set or sorted set."""
     return held.whole() if isinstance(held, PagedDict) else held
 

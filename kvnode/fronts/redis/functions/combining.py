@@ -11,7 +11,6 @@ from __future__ import annotations
 import math
 import operator
 from collections.abc import Callable, Mapping, Sequence
-from typing import TypeVar
 
 from kvnode import config
 from kvnode.core.functions.content import (
@@ -45,7 +44,6 @@ AGGREGATES: dict[bytes, Callable[[float, float], float]] = {
     b"MAX": max,
 }
 UNION, INTER, DIFF = range(3)
-T = TypeVar("T")
 
 
 # ---- moves -------------------------------------------------------------------------------------
@@ -109,7 +107,7 @@ def _pop_first(*, ranked: bool) -> Command:
 # ---- unions, intersections and differences -----------------------------------------------------
 
 
-def _operands(
+def _operands[T](
     keys: Args, held: Held, unpack: Callable[[Content], Mapping[bytes, T]]
 ) -> list[Mapping[bytes, T]]:
     """The elements of each key. Raises `Refused` if they are too many together."""

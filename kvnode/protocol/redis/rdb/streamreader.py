@@ -16,7 +16,6 @@ import struct
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
-from typing import TypeVar
 
 from kvnode import config
 from kvnode.protocol.redis.rdb.containers import following, listpack, number_in
@@ -30,7 +29,6 @@ from kvnode.protocol.redis.streams import (
     StreamPart,
 )
 
-Element = TypeVar("Element")
 STREAM_REVISIONS = {15: 1, 19: 2, 21: 3, 26: 4, 27: 5}
 """Type -> the revision of its layout."""
 DELETED, SAME_FIELDS = 1, 2
@@ -41,7 +39,7 @@ _ELEMENT_BYTES = 32
 """What an element is taken to need in a part, beside its strings."""
 
 
-def in_chunks(
+def in_chunks[Element](
     elements: Iterable[Element], size_of: Callable[[Element], int]
 ) -> Iterator[list[Element]]:
     """The elements of each part."""
