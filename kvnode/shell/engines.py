@@ -43,7 +43,8 @@ def _open(name: str, path: Path, node: str, durability: str, settings: Settings)
             from kvnode.shell.rocks.engine import RocksEngine
         except ImportError as error:
             raise StoreFailed(
-                f"engine rocksdb needs the package rocksdict ({error}): run pip install rocksdict"
+                f"engine rocksdb needs the package rocksdict ({error}): "
+                "run pip install rocksdict, under Python 3.14"
             ) from error
         return RocksEngine(path, node, durability, settings)
     return SqliteEngine(path, node, durability, settings)

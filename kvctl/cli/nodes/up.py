@@ -436,7 +436,9 @@ def new_spec(name: str, asked: dict[str, int | str | None]) -> ClusterSpec:
     if engine not in ENGINES:
         raise Usage(f"--engine must be one of {', '.join(ENGINES)}, not {engine!r}")
     if engine == "rocksdb" and find_spec("rocksdict") is None:
-        raise Usage("--engine rocksdb needs the extra rocksdb: pip install rocksdict")
+        raise Usage(
+            "--engine rocksdb needs the extra rocksdb: pip install rocksdict, under Python 3.14"
+        )
     config = config_path(str(asked["config"])) if asked["config"] else ""
     nodes = [NodeSpec(f"n{i + 1}", f"127.0.0.1:{port + i}") for i in range(count)]
     allowed = asked["allow_faults"] is not False
