@@ -109,7 +109,9 @@ const programs = {
   keyvMemcache: () => keyvOn(new (require("@keyv/memcache").default)(`${host}:${port}`, { timeout: 60 })),
 
   async expressSession() {
-    const store = new (require("connect-redis").RedisStore)({ client: await nodeRedis() });
+    // The package has an entry only for `import`, which does not look in NODE_PATH.
+    const { RedisStore } = require(`${process.env.NODE_PATH}/connect-redis/dist/connect-redis.js`);
+    const store = new RedisStore({ client: await nodeRedis() });
     const sessions = require("express-session")({ store, secret: key, resave: false, saveUninitialized: false });
     const url = await served(sessions, ({ session }, response) => {
       session.visits = (session.visits || 0) + 1;

@@ -269,7 +269,7 @@ def test_a_failed_sync_of_the_table_is_final(tmp_path: Path) -> None:
         assert all(engine.get(b"k%04d" % int(line.split()[1])) for line in said[:-5])
 
 
-@pytest.mark.parametrize(("made", "asked"), itertools.permutations(("sqlite", "rocksdb")))
+@pytest.mark.parametrize(("made", "asked"), [("sqlite", "rocksdb"), ("rocksdb", "sqlite")])
 def test_a_directory_of_the_other_engine_is_refused(made: str, asked: str, tmp_path: Path) -> None:
     """It stays as it was."""
     open_engine(made, tmp_path, "n1", "fsync", NO_FLUSH).close()

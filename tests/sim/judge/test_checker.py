@@ -223,7 +223,7 @@ def cases() -> Iterator[Any]:
             yield pytest.param(claim, *history, id=f"{claim}-{i}")
 
 
-@pytest.mark.parametrize(("claim", "ops", "final"), cases())
+@pytest.mark.parametrize(("claim", "ops", "final"), list(cases()))
 def test_a_broken_promise_is_found(
     claim: str, ops: list[Op], final: dict[bytes, dict[str, Record]]
 ) -> None:

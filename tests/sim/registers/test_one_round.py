@@ -134,7 +134,7 @@ def test_a_slow_disk_of_the_coordinator_is_passed_by(story):
         assert story.backed_up(*majority) == [2, 2]
 
 
-@pytest.mark.parametrize(("released", "other"), permutations("ab"))
+@pytest.mark.parametrize(("released", "other"), list(permutations("ab")))
 def test_a_key_that_is_released_and_overwritten_tears_nothing(story, released, other):
     story.commit_without_release()
     assert ask(story.world, "n1", f"INCRBY {released} 0") == 2
