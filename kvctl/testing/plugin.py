@@ -2,7 +2,7 @@
 
 Promises: one cluster for each process of pytest, started when a test first needs it, and reset before each
 further one. Never: imports the client or a node before that. Every pytest beside kvctl loads this file, so
-it uses nothing that pytest 6.2 lacks.
+it uses nothing that pytest 7.3.2 lacks, which is the oldest that runs on Python 3.14.
 """
 
 from __future__ import annotations
