@@ -38,8 +38,7 @@ recovers. The two sicknesses, a network that is seconds late and a disk that han
 In the row "restarted", the server is stopped cleanly and started again at once.
 A cell is the longest wait in ms, with the number of failed requests if there were any.
 A request also fails after {PATIENCE_S} s without a reply. kvnode gets a mix of the requests in
-[the tables by client](internals/benchmarks.md#each-kind-of-client-on-a-virtual-clock),
-without their last four rows.
+the tables by client, without their last four rows.
 etcd has three members and gets puts and linearizable reads through a follower's JSON gateway.
 Its columns say which member has the fault.
 Only the Python client retries, and it may also send to the faulty node. Servers and clients share the machine.
