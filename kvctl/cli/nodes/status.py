@@ -20,6 +20,7 @@ from kvctl.client.errors import KvError
 from kvctl.effects import Reads
 
 if TYPE_CHECKING:
+    from kvctl.facts.conditions import Convergence
     from kvctl.facts.diagnosis.causes import Diagnosis
     from kvctl.facts.rules import Finding
     from kvctl.output import Object
@@ -157,7 +158,7 @@ def wait(
     ] = "60s",
 ) -> None:
     """Wait until a condition is met. Exits with 11 on a timeout."""
-    from kvctl.facts.conditions import SETTLE_S
+    from kvctl.facts.conditions import SETTLE_S, Convergence
     from kvctl.output import Table, View
 
     if condition not in CONDITIONS:
@@ -165,14 +166,11 @@ def wait(
     ctl.endpoints()  # If the cluster is stopped, there is nothing to wait for.
     begun = time.monotonic()
     deadline = begun + seconds(timeout)
-    # Copies may be equal by chance while a write is on its way. Twice is no chance.
-    needed = 2 if condition == "converged" else 1
-    seen, told = 0, ""
+    convergence, told = Convergence(), ""
     while True:
-        problem = _unmet(ctl, condition)
-        seen = 0 if problem else seen + 1
+        problem = _unmet(ctl, condition, convergence)
         took_ms = round((time.monotonic() - begun) * 1000)
-        if seen == needed:
+        if not problem and not convergence.is_settling:
             row = (condition, "yes", str(took_ms))
             data: Object = {"condition": condition, "met": True, "took_ms": took_ms}
             return ctl.show(View("wait", data, Table(("CONDITION", "MET", "TOOK_MS"), (row,))))
@@ -186,7 +184,7 @@ def wait(
         time.sleep(pause if problem else SETTLE_S)
 
 
-def _unmet(ctl: Ctl, condition: str) -> str:
+def _unmet(ctl: Ctl, condition: str, convergence: Convergence) -> str:
     """Why a condition does not hold now, as a sentence. Empty if it holds."""
     from kvctl.facts.conditions import CONDITIONS as PROBLEMS
     from kvctl.operate.look import look
@@ -194,7 +192,9 @@ def _unmet(ctl: Ctl, condition: str) -> str:
     try:
         # Connect each time, because nodes may have ended and the ring may have changed.
         with ctl.target.client() as client:
-            return PROBLEMS[condition](look(client, roots=condition == "converged"))
+            if condition == "converged":
+                return convergence.unmet(look(client, roots=True), time.monotonic())
+            return PROBLEMS[condition](look(client))
     except KvError as error:
         return error.message
 
