@@ -20,7 +20,7 @@ from kvctl.client.errors import KvError
 from kvctl.effects import Reads
 
 if TYPE_CHECKING:
-    from kvctl.facts.conditions import Convergence
+    from kvctl.facts.conditions import ConvergenceWait
     from kvctl.facts.diagnosis.causes import Diagnosis
     from kvctl.facts.rules import Finding
     from kvctl.output import Object
@@ -158,7 +158,7 @@ def wait(
     ] = "60s",
 ) -> None:
     """Wait until a condition is met. Exits with 11 on a timeout."""
-    from kvctl.facts.conditions import SETTLE_S, Convergence
+    from kvctl.facts.conditions import SETTLE_S, ConvergenceWait
     from kvctl.output import Table, View
 
     if condition not in CONDITIONS:
@@ -166,7 +166,7 @@ def wait(
     ctl.endpoints()  # If the cluster is stopped, there is nothing to wait for.
     begun = time.monotonic()
     deadline = begun + seconds(timeout)
-    convergence, told = Convergence(), ""
+    convergence, told = ConvergenceWait(), ""
     while True:
         problem = _unmet(ctl, condition, convergence)
         took_ms = round((time.monotonic() - begun) * 1000)
@@ -184,7 +184,7 @@ def wait(
         time.sleep(pause if problem else SETTLE_S)
 
 
-def _unmet(ctl: Ctl, condition: str, convergence: Convergence) -> str:
+def _unmet(ctl: Ctl, condition: str, convergence: ConvergenceWait) -> str:
     """Why a condition does not hold now, as a sentence. Empty if it holds."""
     from kvctl.facts.conditions import CONDITIONS as PROBLEMS
     from kvctl.operate.look import look

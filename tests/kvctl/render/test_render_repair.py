@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from kvctl.facts.conditions import Convergence, converged, hints_drained, ring_ready
+from kvctl.facts.conditions import ConvergenceWait, converged, hints_drained, ring_ready
 from kvctl.facts.health import up_of
 from kvctl.facts.rules import findings
 from kvctl.facts.thresholds import REPAIR_FAIL_MS, REPAIR_WARN_MS
@@ -242,7 +242,7 @@ def writing(*partitions: int, **fields: Any) -> ClusterReport:
 
 def test_under_steady_writes_the_partitions_converge_one_by_one() -> None:
     """No look shows all roots equal. Each partition must be equal twice, a second apart."""
-    wait = Convergence()
+    wait = ConvergenceWait()
     for now, partition in ((0.0, 1), (0.5, 2), (1.0, 3), (1.2, 4)):
         wait.unmet(writing(partition), now)
         assert wait.is_settling
@@ -252,13 +252,13 @@ def test_under_steady_writes_the_partitions_converge_one_by_one() -> None:
 def test_a_partition_that_always_differs_or_is_being_repaired_never_converges() -> None:
     busy = repair(active=(exchange(7, N1),))
     for look, why in ((writing(7), "1 of 16"), (writing(repair=busy), "partition 7 with n1")):
-        wait = Convergence()
+        wait = ConvergenceWait()
         assert all(why in wait.unmet(look, now) for now in range(5)) and wait.is_settling
 
 
 def test_what_was_equal_counts_no_longer_after_a_hint_or_a_new_disk() -> None:
     for trouble in ({"hints": (hints(N1),)}, {"voteless": 9}):
-        wait = Convergence()
+        wait = ConvergenceWait()
         assert wait.unmet(writing(7), 0) and wait.unmet(writing(7), 1)
         assert wait.unmet(writing(**trouble), 2)
         assert "partition 3" in wait.unmet(writing(3), 3)
