@@ -41,9 +41,16 @@ class Library(NamedTuple):
     """Of the keys that a client without a worker writes."""
     pops: int = 0
     """How many jobs its workers pop at once without keeping them anywhere."""
+    crash: str = ""
+    """The only error with which its worker may exit. It is then started again, as by a supervisor."""
 
 
 CELERY_WORKER = "python -m celery -A with_celery worker --concurrency 1"
+KOMBU_CRASH = (
+    """Unrecoverable error: AttributeError("'NoneType' object has no attribute 'hostname'")"""
+)
+"""kombu 5.7 closes a broken connection, and then uses it to put unacknowledged jobs back. A killed
+Redis causes that too."""
 CASES = {
     "redis-py": Library("redis-py", "python with_redis.py"),
     "asyncio": Library("redis-py with asyncio", "python with_asyncio.py"),
@@ -52,7 +59,7 @@ CASES = {
     "node-redis": Library("node-redis", "node with_node.js redis"),
     "predis": Library("Predis", "php with_predis.php"),
     "bullmq": Library("ioredis", "node with_node.js add", "node with_node.js work"),
-    "celery": Library("Celery", "python with_celery.py", CELERY_WORKER, pops=1),
+    "celery": Library("Celery", "python with_celery.py", CELERY_WORKER, pops=1, crash=KOMBU_CRASH),
     "sidekiq": Library(
         "Sidekiq", "ruby with_sidekiq.rb", "ruby -S sidekiq -c 2 -r ./with_sidekiq.rb", pops=2
     ),
@@ -101,11 +108,23 @@ def test_an_application_goes_on_during_each_fault_of_the_named_node(name, nodes,
     def output():
         return (folder / "output").read_text(errors="replace")[-4_000:]
 
+    def supervise():
+        if workers and workers[-1].poll() is not None:
+            log = (folder / "output").read_text(errors="replace")
+            assert library.crash and log.count(library.crash) == len(workers), output()
+            print(f"{name}: the worker has crashed, and is started again")
+            workers.append(programs.enter_context(started(library.worker, folder)))
+
     def goes_on():
         """Ten further requests succeed, or ten further jobs are sent and run."""
         last, began = max(noted("accepted"), default=0), time.monotonic()
         kind = "done" if library.worker else "accepted"
-        assert eventually(lambda: sum(n > last for n in noted(kind)) >= 10, WITHIN_S), output()
+
+        def has_ten_more():
+            supervise()
+            return sum(n > last for n in noted(kind)) >= 10
+
+        assert eventually(has_ten_more, WITHIN_S), output()
         return time.monotonic() - began
 
     with (
@@ -117,8 +136,9 @@ def test_an_application_goes_on_during_each_fault_of_the_named_node(name, nodes,
         running.partition("n1")
         assert eventually(lambda: names_nobody(running.sentinels[0]), WITHIN_S)
         client = programs.enter_context(started(library.client, folder))
+        workers = []
         if library.worker:
-            programs.enter_context(started(library.worker, folder))
+            workers.append(programs.enter_context(started(library.worker, folder)))
         print(f"{name}: the first ten {goes_on():.1f} s after a start beside a cut-off n1")
         running.heal()
         goes_on()
