@@ -45,8 +45,6 @@ STATES = {
     declared.PEER_SUSPECTED: SUSPECT,
     declared.PEER_DOWN: DOWN,
     declared.PEER_UNREACHABLE: AWAY,
-    declared.PEER_TIMED_OUT: AWAY,
-    declared.FORWARD_TIMED_OUT: AWAY,
     declared.PEER_ANSWERS: BACK,
 }
 """The events in which a node reports the state of another one."""

@@ -38,7 +38,7 @@ HEDGE_SHARE, HEDGES_PER_S, HEDGES_SAVED = 0.05, 20, 256
 """The hedges that each answer and each second earn, and how many can be saved."""
 
 SLOW_FOR_MS = 2_000
-"""How long a node is asked last after a hedge has overtaken it."""
+"""How long a node is asked last after a hedge has overtaken it, or it has missed a deadline."""
 
 NAMED_WITHIN_MS = 350
 """By how much the name of a write may be behind the time at which it began."""
@@ -85,10 +85,10 @@ BATCHED_BYTES_MAX = 1024 * 1024
 """Bytes of values after which a batch takes no further write."""
 
 BLAME_AFTER_MS = 50
-"""A peer that had less time than this to answer is not avoided for a missed deadline."""
+"""A peer that had less time than this to answer is not blamed for a missed deadline."""
 
 AVOID_MS = 1_000
-"""How long a peer that failed a request is not waited for, unless it is heard from: the default of
+"""How long a peer without a connection is not waited for, unless it is heard from: the default of
 `avoid_ms`."""
 
 # ---- how much is taken on at once --------------------------------------------------------------

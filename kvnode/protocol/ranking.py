@@ -39,7 +39,7 @@ class Ranking[Node: str]:
         return tuple(sorted(nodes, key=lambda node: (trouble(node), node in slow, node in remote)))
 
     def overtaken(self, node: Node, now: Millis) -> None:
-        """Another node was asked later than this one, and has answered first."""
+        """Another node was asked later than this one and has answered first, or a deadline has passed."""
         self.slow[node] = now + config.SLOW_FOR_MS
 
     def expire(self, now: Millis) -> list[Node]:

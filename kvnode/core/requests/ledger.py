@@ -71,7 +71,7 @@ class Ledger[Q: Quorum]:
         return self._deadlines.first if self.quorums else NO_TIMER
 
     def expire(self, now: Millis) -> list[tuple[int, Q]]:
-        """End what is overdue, and avoid the owners that let it down. What was waiting for one."""
+        """End what is overdue, and blame the owners that let it down. What was waiting for one."""
         ended = []
         for rid in self._deadlines.due(now):
             quorum = self.quorums.pop(rid, None)

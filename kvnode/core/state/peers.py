@@ -1,8 +1,8 @@
-"""Peers: which of them are worth waiting for. A peer that failed a request, or has been silent for
-too long, is *avoided*.
+"""Peers: which of them are worth waiting for. A peer whose connection is down, or that has been silent
+for too long, is *avoided*. One that has only missed a deadline is asked last.
 
-Promises: a peer that speaks again is no longer suspected; one that failed a request is tried again
-after `avoid_ms`, or once it answers. Never: decides that a node is down: that takes more than one
+Promises: a peer that speaks again is no longer suspected; one without a connection is tried again
+after `avoid_ms`, or once it is heard. Never: decides that a node is down: that takes more than one
 observer (`liveness/membership.py`).
 """
 
@@ -24,7 +24,7 @@ class Peers:
 
     __slots__ = (
         "_avoid_ms",
-        "_cut_off",
+        "_timed_out_at",
         "abstaining",
         "avoided",
         "excused_at",
@@ -35,7 +35,6 @@ class Peers:
         "served",
         "sick",
         "silent",
-        "slow_disks",
         "stopping",
         "suspected",
     )
@@ -52,8 +51,6 @@ class Peers:
         self.sick: dict[NodeId, Millis] = {}
         """Peer whose link or disk is slow or lossy -> how long its answer would take (`liveness/health.py`).
         It is asked last, and never given up for that."""
-        self.slow_disks: set[NodeId] = set()
-        """The sick peers whose link is sound. They miss the deadlines of writes, and still answer reads."""
         self.excused_at: Millis = 0
         """When this node last stood still or did not read. No peer is blamed for an earlier request."""
         self.full: set[NodeId] = set()
@@ -68,9 +65,8 @@ class Peers:
         """How long a read waits for a replica before it asks another one."""
         self.served: dict[NodeId, Millis] = {}
         """Peer -> when the request began that it answered last. Whoever counts an answer notes it."""
-        self._cut_off: set[NodeId] = set()
-        """Peers whose only failure is that their connection was down. Invariant: a subset of
-        `avoided`, and none of them is in `suspected`."""
+        self._timed_out_at: dict[NodeId, Millis] = {}
+        """Peer -> when it last missed a deadline."""
 
     def prefer_rack(self, routes: Routes) -> None:
         """Prefer this node's rack in this ring."""
@@ -131,59 +127,42 @@ class Peers:
         """Whether some mode does not wait for this peer."""
         return peer in self.avoided or peer in self.silent
 
-    def avoid(self, peer: NodeId, now: Millis, *, cut_off: bool = False) -> bool:
-        """A request to this peer failed. True if the peer was not avoided before.
-
-        cut_off: it failed only because there was no connection.
-        """
+    def avoid(self, peer: NodeId, now: Millis) -> bool:
+        """There is no connection to this peer. True if the peer was not avoided before."""
         news = peer not in self.avoided
         if peer not in self.suspected:
             self.avoided[peer] = now + self._avoid_ms
-            if cut_off and news:
-                self._cut_off.add(peer)
-            elif not cut_off:
-                self._cut_off.discard(peer)
         return news
 
     def timed_out(self, peer: NodeId, asked: Millis, now: Millis) -> bool:
-        """This peer has not answered by the deadline. True if it is avoided now, and was not before.
+        """This peer has not answered by the deadline, and is asked last. True if that is news.
 
-        A peer that has answered a later request is not avoided: what lost the message is over.
+        It is not avoided: other requests may need it for their quorum, and may have more time.
+        A peer that has answered a later request is not blamed: what lost the message is over.
         Neither is one that was asked with the last moment of a request's time, or whose answer this
-        node could not hear. Nor is one with a slow disk, because reads would then be refused.
+        node could not hear.
         """
         is_excused = now - asked < config.BLAME_AFTER_MS or asked < self.excused_at
-        if is_excused or peer in self.slow_disks:
+        if is_excused or peer in self.avoided or self.served.get(peer, asked) > asked:
             return False
-        return self.served.get(peer, asked) <= asked and self.avoid(peer, now)
+        self.ranking.overtaken(peer, now)
+        last = self._timed_out_at.get(peer)
+        self._timed_out_at[peer] = now
+        return last is None or now - last > config.SLOW_FOR_MS
 
-    def beats(self, peer: NodeId) -> bool:
-        """A heartbeat came from this peer. If only its connection was down, it is up again. True if
-        the peer is no longer avoided because of that.
-        """
-        if peer not in self._cut_off:
-            return False
-        self._cut_off.discard(peer)
-        return self.avoided.pop(peer, None) is not None
-
-    def answered(self, peer: NodeId) -> bool:
-        """This peer answered, or asked. True if it is no longer avoided because of that."""
-        if peer in self.suspected:
-            return False
-        self._cut_off.discard(peer)
-        return self.avoided.pop(peer, None) is not None
+    def heard(self, peer: NodeId) -> bool:
+        """A message came from this peer. True if it is no longer avoided because of that."""
+        return peer not in self.suspected and self.avoided.pop(peer, None) is not None
 
     def suspect(self, peer: NodeId) -> None:
         """This peer has been silent for too long."""
         self.suspected.add(peer)
-        self._cut_off.discard(peer)
         self.avoided[peer] = UNTIL_HEARD
 
     def clear(self, peer: NodeId) -> None:
         """The silence of a suspected peer is over."""
         self.suspected.discard(peer)
         self.silent.discard(peer)
-        self._cut_off.discard(peer)
         self.avoided.pop(peer, None)
 
     def on_tick(self, now: Millis) -> None:
@@ -193,7 +172,6 @@ class Peers:
         for peer in [p for p, until in self.avoided.items() if until <= now]:
             assert peer not in self.suspected, f"{peer} is trusted again, and has not spoken"
             del self.avoided[peer]
-            self._cut_off.discard(peer)
 
     @property
     def wake_at(self) -> Millis:
@@ -206,7 +184,5 @@ class Peers:
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        trusted = (self.suspected | self._cut_off) - self.avoided.keys()
+        trusted = self.suspected - self.avoided.keys()
         assert not trusted, f"{trusted} failed, and everybody waits for them"
-        both = self.suspected & self._cut_off
-        assert not both, f"a heartbeat would clear {both}, which were silent for too long"

@@ -145,9 +145,8 @@ def test_a_deadline_with_fewer_than_w_acks_is_indeterminate_and_names_the_acks()
     failed = one(CLIENT, hand.wait(60), m.Failed)
     assert (failed.error, failed.maybe_applied) == (m.Error.INDETERMINATE, True)
     assert (failed.acked, failed.need) == (1, 2)
-    assert set(hand.local.peers.avoided) == {N2, N3}
+    assert set(hand.local.peers.ranking.slow) == {N2, N3} and not hand.local.peers.avoided
     assert hand.hear(N2, put_stored(rid)) == []
-    assert set(hand.local.peers.avoided) == {N3}
 
 
 def test_a_put_to_owners_known_to_be_out_is_refused_before_anything_is_stored() -> None:

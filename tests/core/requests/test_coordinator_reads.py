@@ -171,13 +171,13 @@ def test_an_owner_counts_once_toward_r_and_unasked_ones_do_not() -> None:
 
 
 def test_a_get_past_its_deadline_fails_and_names_the_owners_that_were_silent() -> None:
-    """Outcome unknown, nothing applied; who was asked and silent is avoided from now on."""
+    """Outcome unknown, nothing applied; who was asked and silent is asked last from now on."""
     hand = Hand()
     ask(hand, get())
     hand.wait(config.HEDGE_MS)
     failed = one(CLIENT, hand.wait(1_050), m.Failed)
     assert (failed.error, failed.maybe_applied, failed.acked) == (m.Error.INDETERMINATE, False, 1)
-    assert set(hand.local.peers.avoided) == {N2, N3}
+    assert set(hand.local.peers.ranking.slow) == {N2, N3} and not hand.local.peers.avoided
     assert not hand.node.busy
 
 
@@ -303,11 +303,11 @@ def test_a_deadline_passes_silently_over_what_was_answered() -> None:
     assert not hand.node.busy
 
 
-def test_an_owner_still_silent_when_the_client_has_its_answer_is_avoided_at_the_deadline() -> None:
-    """W was met without it; the next request need not wait for it."""
+def test_an_owner_still_silent_when_the_client_has_its_answer_gets_a_hint_at_the_deadline() -> None:
+    """W was met without it; the next request asks it last."""
     hand = Hand()
     order = one(N2, hand.hear(CLIENT, put()), m.WriteBatch)
     hand.commit()
     assert one(CLIENT, hand.hear(N2, put_stored(order.rid)), m.Written)
-    assert hand.wait(1_100) == []
-    assert set(hand.local.peers.avoided) == {N3}
+    assert one(N3, hand.wait(1_100), m.WriteReplica).key == KEY
+    assert set(hand.local.peers.ranking.slow) == {N3} and not hand.local.peers.avoided

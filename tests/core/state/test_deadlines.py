@@ -69,33 +69,44 @@ def test_a_peer_that_failed_is_avoided_until_it_answers_or_its_time_is_up() -> N
     assert peers.avoid(N3, 500) is True
     assert peers.reachable([N1, N2, N3]) == 1
 
-    assert peers.answered(N3) is True
-    assert peers.answered(N3) is False
+    assert peers.heard(N3) is True
+    assert peers.heard(N3) is False
     peers.on_tick(1_499)
     assert set(peers.avoided) == {N2}
     peers.on_tick(1_500)
     assert peers.avoided == {}
-    assert peers.answered(N2) is False
+    assert peers.heard(N2) is False
 
 
-def test_a_heartbeat_clears_a_peer_whose_connection_was_down_and_no_other() -> None:
-    """That it beats says that it can be reached, not that it answers requests."""
+def test_a_peer_that_misses_deadlines_is_asked_last_and_reported_once() -> None:
     peers = Peers(1_000)
-    peers.avoid(N2, 0, cut_off=True)
-    peers.avoid(N3, 0)
-    assert peers.beats(N2) is True
-    assert peers.beats(N3) is False
-    assert set(peers.avoided) == {N3}
+    assert [peers.timed_out(N2, now - 500, now) for now in (1_000, 2_500, 4_000, 9_000)] == [
+        True,
+        False,
+        False,
+        True,
+    ]
+    assert peers.ranked((N2, N3)) == (N3, N2)
+    assert peers.reachable([N2, N3]) == 2
+
+
+def test_a_peer_is_not_blamed_for_a_deadline_that_says_nothing_about_it() -> None:
+    peers = Peers(1_000)
+    assert not peers.timed_out(N2, 990, 1_000), "it had no time"
+    peers.served[N2] = 600
+    assert not peers.timed_out(N2, 500, 1_000), "it has answered since"
+    peers.excused_at = 600
+    assert not peers.timed_out(N3, 500, 1_000), "this node stood still"
+    assert peers.all_equal
 
 
 def test_a_suspected_peer_is_out_until_its_silence_is_over() -> None:
     """However long that takes, and whatever else fails meanwhile."""
     peers = Peers(1_000)
     peers.suspect(N2)
-    peers.avoid(N2, 0, cut_off=True)
+    peers.avoid(N2, 0)
     peers.on_tick(60_000)
-    assert peers.answered(N2) is False
-    assert peers.beats(N2) is False
+    assert peers.heard(N2) is False
     assert peers.wake_at == NO_TIMER
     peers.clear(N2)
     assert peers.avoided == {}

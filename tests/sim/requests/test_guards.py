@@ -174,6 +174,8 @@ def test_an_owner_and_the_fallback_in_its_place_are_one_vote() -> None:
     world.disk(third).stall(600)
     world.wait(world.put("k", "one", via=first, w=ALL, timeout_ms=200))
     world.disk(second).stall(60_000)
+    world.run(20)  # into a gap between heartbeats, which would end the avoidance
+    world.node(first).local.peers.avoid(third, world.node(first).local.now)
     call = world.wait(world.put("k", "two", via=first, w=ALL, timeout_ms=1_000))
     fallback = world.node(world.stranger("k"))
     assert fallback.local.counters["hinted"] >= 2, "of the first put, and of the second"

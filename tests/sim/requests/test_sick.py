@@ -93,6 +93,7 @@ def test_a_node_that_has_stood_still_blames_neither_a_peer_nor_its_disk(ms):
         assert not (paused.local.peers.sick or paused.local.peers.avoided)
         assert paused.node.report().commit_wait_ms < config.SICK_MS
     assert put.done()
+    assert "avoided" not in {event.kind for event in paused.local.events.after(0)}
 
 
 # ---- late owners
