@@ -35,7 +35,8 @@ REPAIR_MS = 60_000
 two of them.
 """
 LIVENESS, AWAY, BACK = "liveness", "cannot be reached", "can be reached again"
-LINKS = (AWAY, BACK)
+LATE = "did not answer in time"
+LINKS = (AWAY, BACK, LATE)
 OPPOSITES = {UP: DOWN, DOWN: UP, AWAY: BACK, BACK: AWAY}
 STATES = {
     declared.PEER_UP: UP,
@@ -45,6 +46,8 @@ STATES = {
     declared.PEER_SUSPECTED: SUSPECT,
     declared.PEER_DOWN: DOWN,
     declared.PEER_UNREACHABLE: AWAY,
+    declared.PEER_TIMED_OUT: LATE,
+    declared.FORWARD_TIMED_OUT: LATE,
     declared.PEER_ANSWERS: BACK,
 }
 """The events in which a node reports the state of another one."""

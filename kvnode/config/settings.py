@@ -64,7 +64,7 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     """Records smaller than this are stored as they are."""
 
     avoid_ms: int = AVOID_MS
-    """How long a peer that failed a request is not waited for."""
+    """How long a peer without a connection is not waited for."""
 
     slow_request_ms: int = 25
     """A request that takes at least this long goes into the slow log."""

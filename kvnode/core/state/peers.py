@@ -24,7 +24,7 @@ class Peers:
 
     __slots__ = (
         "_avoid_ms",
-        "_timed_out_at",
+        "_missed",
         "abstaining",
         "avoided",
         "excused_at",
@@ -65,8 +65,8 @@ class Peers:
         """How long a read waits for a replica before it asks another one."""
         self.served: dict[NodeId, Millis] = {}
         """Peer -> when the request began that it answered last. Whoever counts an answer notes it."""
-        self._timed_out_at: dict[NodeId, Millis] = {}
-        """Peer -> when it last missed a deadline."""
+        self._missed: dict[NodeId, tuple[Millis, Millis]] = {}
+        """Peer -> when the request began whose deadline it missed last, and when that passed."""
 
     def prefer_rack(self, routes: Routes) -> None:
         """Prefer this node's rack in this ring."""
@@ -146,9 +146,19 @@ class Peers:
         if is_excused or peer in self.avoided or self.served.get(peer, asked) > asked:
             return False
         self.ranking.overtaken(peer, now)
-        last = self._timed_out_at.get(peer)
-        self._timed_out_at[peer] = now
-        return last is None or now - last > config.SLOW_FOR_MS
+        last = self._missed.get(peer)
+        self._missed[peer] = asked, now
+        return last is None or now - last[1] > config.SLOW_FOR_MS
+
+    def overdue(self, members: Collection[NodeId], now: Millis) -> dict[NodeId, Millis]:
+        """Member that has lately missed a deadline, and answered no later request -> how long it had."""
+        return {
+            peer: ended - asked
+            for peer, (asked, ended) in self._missed.items()
+            if peer in members
+            and now - ended < config.SICK_FOR_MS
+            and self.served.get(peer, asked) <= asked
+        }
 
     def heard(self, peer: NodeId) -> bool:
         """A message came from this peer. True if it is no longer avoided because of that."""

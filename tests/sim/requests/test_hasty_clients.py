@@ -2,7 +2,8 @@
 
 import pytest
 
-from kvnode.protocol.messages import Failed
+from kvnode import config
+from kvnode.protocol.messages import Failed, Written
 from kvnode.protocol.types import ALL
 from kvnode.sim.world.clock import tenths
 from kvnode.sim.world.network import Weather
@@ -60,3 +61,22 @@ def test_a_put_that_needs_all_owners_waits_for_a_slow_one():
         lambda number: [world.put(f"k{number}", "v", "n1", w=ALL)],
     )
     assert failures == []
+
+
+@pytest.mark.parametrize("value", ["v", None])
+def test_above_32_members_short_writes_pass_hanging_owners_after_one_timeout(monkeypatch, value):
+    monkeypatch.setattr("kvnode.config.DIRECT_BEATS_MAX", 4)
+    world = started(nodes=5)
+    world.run(2_000)
+    first, *hanging = world.owners("k")
+    for name in hanging:
+        world.disk(name).stall(60_000)
+    assert type(world.wait(world.put("k", "v", first, timeout_ms=400)).result) is Failed
+    world.run(config.BEAT_MS)
+    for _ in range(12):
+        assert type(world.wait(world.put("k", value, first, timeout_ms=400)).result) is Written
+        world.run(100)
+    for name in hanging:
+        world.disk(name).mend()
+    world.run(60_000 + config.SICK_FOR_MS)
+    assert not world.node(first).local.peers.sick
