@@ -95,11 +95,11 @@ for = "300ms"
 SPLIT = """
 about = "One node here, two there"
 nodes = 3
-seconds = 3
+seconds = 2
 quiet = 1
 [workload]
 rate = 150
-keys = 6
+keys = 8
 timeout = "500ms"
 mode = "{mode}"
 gets = 40
@@ -110,8 +110,9 @@ scans = 0
 at = "300ms"
 kind = "partition"
 from = "n1"
-for = "1500ms"
+for = "1700ms"
 """
+"""The split lasts as long as the load, because a later write of a key can hide that one was lost."""
 
 BUGS = {
     "the later record wins": (
@@ -291,7 +292,7 @@ def test_a_cluster_of_ones_own_is_broken_only_if_told_to_and_healed(
     path = tmp_path / "split.toml"
     path.write_text(
         SPLIT.format(mode="eventual")
-        + '[[fault]]\nat = "1s"\nkind = "kill"\nnode = "n2"\nfor = "1s"\n'
+        + '[[fault]]\nat = "900ms"\nkind = "kill"\nnode = "n2"\nfor = "1s"\n'
     )
     run = ("scenario", "run", str(path), "--on", "cluster", "--name", "mine")
     own.up(3, "--name", "mine", "-q", "16")
