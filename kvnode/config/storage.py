@@ -214,6 +214,9 @@ ROCKS_COMPACTION_BYTES = 1024 * 1024 * 1024
 """Room that is kept free for a compaction, beside the headroom; or the size of the table, if that is
 less."""
 
+ROCKS_COMPACTION_FILES = 4
+"""After so many flushes their files are compacted, on a disk with room."""
+
 ROCKS_DELETIONS = 4_096, 2_048, 0.3
 """A file is compacted if any run of so many entries has so many deletions, or if they are this share of it."""
 

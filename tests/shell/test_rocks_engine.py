@@ -173,6 +173,7 @@ def test_a_stop_in_a_stalled_flush_costs_a_replay(
 def test_a_write_that_would_stall_is_declined(tmp_path: Path) -> None:
     """It would hold the interpreter until a compaction is done, and here none can begin."""
     with closing(Database(tmp_path)) as database:
+        database.compact_at(4)
         for _ in range(2):
             assert database.write([(b"k", b"v")])
             database.sync()

@@ -16,9 +16,10 @@ def test_a_flush_makes_room_again_if_the_log_has_taken_it():
         space.free += size
         return True
 
-    space.free_bytes = lambda: space.free
+    space.free_bytes = space.spare_bytes = lambda: space.free
     space.release = add_free
-    flusher = RocksFlusher(Mock(sync=lambda: at_sync.append(space.free)), 1, Mock(), space)
+    database = Mock(sync=lambda: at_sync.append(space.free), file_bytes=lambda: 0)
+    flusher = RocksFlusher(database, 1, Mock(), space)
     flusher._copy = lambda _: add_free(-1_500_000)
 
     flusher._write(job)

@@ -57,6 +57,10 @@ class DiskSpace:
         stat = os.statvfs(folder or self._path)
         return stat.f_bavail * stat.f_frsize
 
+    def spare_bytes(self) -> int:
+        """The free bytes that the reserve will not take back."""
+        return self.free_bytes() - max(0, self._reserve_max - self._reserve)
+
     def look(self, to_come: int, live_bytes: int) -> None:
         """Measure the disk. to_come: the bytes that the table will need without any further write."""
         near = self.free < config.RESERVE_FROM_HEADROOMS * self.headroom

@@ -162,11 +162,13 @@ class Database:
         names += [file["name"].lstrip("/") for file in self._db.live_files()]
         return [f"{self.path}/{name}" for name in names]
 
-    def compact_early(self, early: bool) -> None:
-        """Compact after each sync, which frees the space of deleted rows; or as usual again."""
-        files = "1" if early else "4"
+    def compact_at(self, files: int) -> None:
+        """Compact once so many syncs have each left a file; 0 for never, as after opening."""
+        options = {"disable_auto_compactions": "false" if files else "true"}
+        if files:
+            options["level0_file_num_compaction_trigger"] = str(files)
         with suppress(Exception):  # no room for its file of options: they are in force all the same
-            self._db.set_options({"level0_file_num_compaction_trigger": files})
+            self._db.set_options(options)
 
     def close(self) -> None:
         """Close the files. Raises `StoreFailed` if a write has failed."""
@@ -201,6 +203,7 @@ def _options() -> rocksdict.Options:
     options = rocksdict.Options(raw_mode=True)
     options.set_block_based_table_factory(blocks)
     options.set_compression_type(rocksdict.DBCompressionType.zstd())
+    options.set_disable_auto_compactions(True)  # until the flusher has seen room for them
     options.set_write_buffer_size(config.ROCKS_BUFFER_BYTES)
     options.set_arena_block_size(config.ROCKS_ARENA_BYTES)
     options.set_avoid_unnecessary_blocking_io(True)  # or the end of a scan may delete files

@@ -61,7 +61,25 @@ class RocksFlusher(FlushThread):
         super().__init__(wake, space)
         self._database = database
         self._boot = boot
-        self._compacts_early = False
+        self._compacts_at = 0
+        self._plan_compactions(0)
+
+    def _plan_compactions(self, flush_bytes: int) -> None:
+        """Compact only with room for it, because RocksDB does not get over a failed compaction.
+
+        On a disk that is filling up, one after each flush frees the space of deleted rows.
+        """
+        space = self._space
+        needed = self._database.file_bytes() + 2 * flush_bytes + config.RESERVE_PIECE_BYTES
+        if space.spare_bytes() < min(needed, space.headroom):
+            files = 0
+        elif space.fullness and space.free > space.headroom:
+            files = 1
+        else:
+            files = config.ROCKS_COMPACTION_FILES
+        if files != self._compacts_at:
+            self._compacts_at = files
+            self._database.compact_at(files)
 
     def _wait_for_room(self, job: Flush) -> bool:
         """Wait for space and descriptors, because RocksDB does not get over a failed write. False on a stop."""
@@ -77,11 +95,7 @@ class RocksFlusher(FlushThread):
     def _write(self, job: Flush) -> None:
         if not self._wait_for_room(job):
             return
-        # Only with room for it: RocksDB does not get over a failed compaction either.
-        early = bool(self._space.fullness) and self._space.free > self._space.headroom
-        if early != self._compacts_early:
-            self._compacts_early = early
-            self._database.compact_early(early)
+        self._plan_compactions(job.memtable.bytes)
         whole = self._copy(job)
         if not self._wait_for_room(job):  # the log has grown meanwhile
             return
@@ -93,6 +107,7 @@ class RocksFlusher(FlushThread):
     def insert(self, new: NewRows, rest: Rest) -> bool:
         if 3 * new.size > self._space.free_bytes() - self._space.headroom:
             return False
+        self._plan_compactions(new.size)
         # The batches are durable together: RocksDB writes its buffer only when it is asked to. So
         # they go on when the node stops, or closing would save a part of them.
         pages = (_page_rows({s: encode_page(s, page)}) for s, page in new.pages.items())
