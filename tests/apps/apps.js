@@ -106,7 +106,7 @@ const programs = {
   },
 
   keyv: () => keyvOn(new (require("@keyv/redis").default)(`redis://${host}:${port}`)),
-  keyvMemcache: () => keyvOn(new (require("@keyv/memcache").default)(`${host}:${port}`, { timeout: 60 })),
+  keyvMemcache: () => keyvOn(new (require("@keyv/memcache").default)(`${host}:${port}`)),
 
   async expressSession() {
     // The package has an entry only for `import`, which does not look in NODE_PATH.
