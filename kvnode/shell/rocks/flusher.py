@@ -65,7 +65,7 @@ class RocksFlusher(FlushThread):
         self._plan_compactions(0)
 
     def _plan_compactions(self, flush_bytes: int) -> None:
-        """Compact only with room for it, because RocksDB does not get over a failed compaction.
+        """Compact only if the table fits once more or the headroom is free: a failure can fail a flush too.
 
         On a disk that is filling up, one after each flush frees the space of deleted rows.
         """
