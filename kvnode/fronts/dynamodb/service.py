@@ -181,14 +181,19 @@ class TableService:
         answer = partial(self._answer, client, request.rid)
         return self._core.start(coroutine, serving(client, request.rid), answer)
 
-    def _release(self, holder: tuple[ClientId, int]) -> None:
+    def _release(self, holder: tuple[ClientId, int], reply_bytes: int = 0) -> None:
+        """A large reply keeps its memory until it has left, at the end of the turn. A read may end
+        without any wait, so one turn could otherwise build the replies for all connections.
+        """
         self._writing.discard(holder)
         if pool := self._under_way.pop(holder, None):
-            pool.release(holder)
+            if reply_bytes > self._local.memory.small:
+                self._local.outbox.soon(pool.release, holder)
+            else:
+                pool.release(holder)
 
     def _answer(self, client: ClientId, rid: int, result: object) -> None:
         local = self._local
-        self._release((client, rid))
         reply: Any
         if isinstance(result, ApiError):
             # Only a fault shows conflicts. Others may be with a transaction of ours, as for an index.
@@ -199,7 +204,12 @@ class TableService:
             local.counters[errors.COUNTED + result.name] += 1
             reply = TableReply(rid, result.status, result.body)
         else:
-            reply = TableReply(rid, 200, encode_json(result))
+            try:
+                reply = TableReply(rid, 200, encode_json(result))
+            except Exception:
+                self._release((client, rid))
+                raise
+        self._release((client, rid), len(reply.body))
         local.outbox.send(client, reply)
 
     def on_faults(self) -> None:
