@@ -155,7 +155,8 @@ def test_a_single_write_meets_a_conflict_only_under_a_fault(c, db):
                 wait([transaction], 0.05)
         return {type(put.exception()).__name__ for put in puts if put.exception()}
 
-    c.delay("n1", 0.2)
+    # Under a delay, a put may wait for its table's schema for as long as the transaction takes.
+    c.slow_disk(c.nodes, 0.4)
     assert conflicts() == {"TransactionConflictException"}
     c.heal()
     assert not any(conflicts() for _ in range(10))
