@@ -142,7 +142,8 @@ def test_a_throttled_transaction_is_cancelled(c, db):
         assert "ThrottlingError" in raised.value.response["Message"]
 
 
-def test_a_single_write_meets_a_conflict_only_under_a_fault(c, db):
+@pytest.mark.parametrize(("fault", "seconds"), [("delay", 0.01), ("slow_disk", 0.4)])
+def test_a_single_write_meets_a_conflict_only_under_a_fault(c, db, fault, seconds):
     def conflicts():
         with ThreadPoolExecutor(32) as pool:
             transaction, puts = (
@@ -155,8 +156,10 @@ def test_a_single_write_meets_a_conflict_only_under_a_fault(c, db):
                 wait([transaction], 0.05)
         return {type(put.exception()).__name__ for put in puts if put.exception()}
 
-    # Under a delay, a put may wait for its table's schema for as long as the transaction takes.
-    c.slow_disk(c.nodes, 0.4)
+    # The other nodes' disks keep the transaction open. A long delay would also hold up the puts,
+    # which read their table's schema first.
+    c.slow_disk(["n2", "n3"], 0.4)
+    getattr(c, fault)("n1", seconds)
     assert conflicts() == {"TransactionConflictException"}
     c.heal()
     assert not any(conflicts() for _ in range(10))
