@@ -143,9 +143,9 @@ def strangers_first(running):
     return [running.node(name) for name in sorted(running.nodes, key=owners.__contains__)]
 
 
-def run_crowd(kinds, nodes=3, asked=1, most=CAP, workers=0):
+def run_crowd(kinds, nodes=3, asked=1, most=CAP, workers=0, **settings):
     with (
-        capped(nodes, most) as running,
+        capped(nodes, most, **settings) as running,
         connect(running) as client,
         ThreadPoolExecutor() as threads,
     ):
@@ -175,9 +175,15 @@ def test_reads_that_would_not_fit_together_all_get_their_values():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("nodes", "asked"), [(3, 1), (3, 3), (5, 5)])
-def test_a_mixed_crowd_is_answered_or_refused_while_small_gets_go_on(nodes, asked):
-    outcomes = run_crowd([*REQUESTS, *TAGGED_REQUESTS] * 46, nodes, asked, workers=IDLE_WORKERS)
+@pytest.mark.parametrize(
+    ("nodes", "asked", "settings"),
+    # What five default budgets admit takes two processors longer than a request's deadline.
+    [(3, 1, {}), (3, 3, {}), (5, 5, {"request_memory_bytes": 128 * MB})],
+    ids=["3-1", "3-3", "5-5"],
+)
+def test_a_mixed_crowd_is_answered_or_refused_while_small_gets_go_on(nodes, asked, settings):
+    kinds = [*REQUESTS, *TAGGED_REQUESTS] * 46
+    outcomes = run_crowd(kinds, nodes, asked, workers=IDLE_WORKERS, **settings)
     assert outcomes["mget", "answered"] and outcomes["multi", "answered"]
 
 

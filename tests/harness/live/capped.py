@@ -32,8 +32,8 @@ def connect(running, db=0):
 
 
 @contextmanager
-def capped(nodes=1, most=CAP):
-    with cluster(nodes, settings={"max_pair_bytes": 1_000_000}) as running:
+def capped(nodes=1, most=CAP, **settings):
+    with cluster(nodes, settings={"max_pair_bytes": 1_000_000, **settings}) as running:
         pids = [running._cluster.process(name).pid for name in running.nodes]
         for pid in pids:
             resource.prlimit(pid, resource.RLIMIT_DATA, (CAP, CAP))
