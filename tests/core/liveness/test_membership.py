@@ -110,10 +110,11 @@ def test_a_member_that_left_is_neither_accused_nor_an_accuser_any_more() -> None
 
 
 def test_who_stood_still_does_not_take_that_for_the_silence_of_others() -> None:
-    """What they said meanwhile may still be unread in its inbox."""
+    """What they said meanwhile may still be unread in its inbox, or they may have stood still too."""
     hand = listening()
     silent = hand.node.local.peers.silent
     hand.wait(config.SILENT_MS + config.BEAT_MS)
+    hand.wait(config.BEAT_MS)
     assert not silent
     says(hand, word(N2, 6), word(N3, 6), word(N4, 6))
     hand.wait(config.SLOW_TICK_MS)

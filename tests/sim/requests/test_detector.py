@@ -127,6 +127,32 @@ def test_a_node_that_stood_still_convicts_nobody_when_it_goes_on() -> None:
     assert [v for v in verdicts(world, DOWN) if v.startswith("n1:")] == []
 
 
+@pytest.mark.parametrize("mode", ["eventual", "strong"])
+@pytest.mark.parametrize("nodes", [3, 5])
+@pytest.mark.parametrize("ms", [400, 700, 950, 1_300])
+def test_after_a_stall_of_all_nodes_the_first_to_go_on_waits_for_the_others(ms, nodes, mode):
+    """As on one machine that stands still. The heartbeats of its peers are only a moment away."""
+    world = World(seed=1, nodes=nodes)
+    world.run(2_000)
+    first = world.owners("k")[0]
+    others = [name for name in world.nodes if name != first]
+    world.wait(world.put("k", "v", first, mode=mode))
+    for since_beat in range(0, 250, 40):
+        world.run(1_000 + since_beat)
+        for name in others:
+            world.pause(name)
+        get, put = world.get("k", first, mode=mode), world.put("k", "w", first, mode=mode)
+        world.run(120)
+        world.pause(first)
+        world.run(ms)
+        world.resume(first)
+        world.run(50)
+        assert not world.node(first).local.peers.silent
+        for name in others:
+            world.resume(name)
+        assert world.wait(get).record and world.wait(put).written
+
+
 @pytest.mark.slow
 def test_a_change_reaches_all_of_two_hundred_nodes_within_ten_rounds() -> None:
     """Gossip alone, each second to five others: a new life of one node is known to all."""
