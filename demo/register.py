@@ -122,16 +122,15 @@ class Counting:
         self.ops: list[RegisterOp] = []
 
     def run(self, killed: Event) -> list[RegisterOp]:
-        """Raise it until the kill, and then `RAISES` times or as often as patience allows."""
+        """Raise it until the kill, and then `RAISES` times. Gives up after `PATIENCE_S` without success."""
         deadline = viewer.now() + PATIENCE_S
         with self._client:
             while self.raised_after_kill < RAISES and viewer.now() < deadline:
                 viewer.rest()
                 is_after_kill = killed.wait(AGAIN_S)
                 try:
-                    if self._raise() and is_after_kill:
-                        self.raised_after_kill += 1
-                    elif not is_after_kill:
+                    if self._raise() or not is_after_kill:
+                        self.raised_after_kill += is_after_kill
                         deadline = viewer.now() + PATIENCE_S
                 except KvError:
                     time.sleep(AGAIN_S)
