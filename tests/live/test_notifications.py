@@ -105,6 +105,20 @@ def test_a_watch_of_a_prefix_is_told_of_writes_deletes_and_expiry(endpoints, doo
         assert next(change for change in changes if change[1] != b"2") == (b"w:old", None)
 
 
+def test_a_watch_that_seldom_polls_is_told_of_more_changes_than_a_notice_names(endpoints, doors):
+    with Client(endpoints, 30, key="") as kv:
+        kv.put("many:first", b"0")
+        changes = kv.watch("many:", prefix=True, every=NEVER_S)
+        assert next(changes).key == b"many:first"
+        keys = {b"many:%d" % number for number in range(1_100)}
+        with doors[1].pipeline(transaction=False) as pipeline:
+            for key in keys:
+                pipeline.set(key, 1)
+            pipeline.execute()
+
+        assert {next(changes).key for _ in keys} == keys
+
+
 def test_the_async_client_and_the_console_are_told_too(endpoints):
     async def follow():
         seen = asyncio.Queue()
@@ -122,9 +136,12 @@ def test_the_async_client_and_the_console_are_told_too(endpoints):
     asyncio.run(follow())
 
 
-def test_a_watch_goes_on_when_its_node_dies(nodes, endpoints, doors):
+@pytest.mark.parametrize("options", [{}, {"every": NEVER_S}], ids=["default", "seldom"])
+def test_a_watch_goes_on_when_its_node_dies(nodes, endpoints, doors, options):
+    """Another node notifies it, so it does not wait for its next poll."""
+    doors[1].delete("leader")
     with Client(endpoints, 5, key="") as kv:
-        changes = kv.watch("leader")
+        changes = kv.watch("leader", **options)
         assert not next(changes).found
         nodes.do("fault kill n1 --yes")
         try:
