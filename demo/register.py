@@ -129,11 +129,14 @@ class Counting:
                 viewer.rest()
                 is_after_kill = killed.wait(AGAIN_S)
                 try:
-                    if self._raise() or not is_after_kill:
-                        self.raised_after_kill += is_after_kill
-                        deadline = viewer.now() + PATIENCE_S
-                except KvError:
+                    succeeded = self._raise()
+                except KvError:  # a write that may have been made is already in `ops`
                     time.sleep(AGAIN_S)
+                    continue
+                if succeeded and is_after_kill:
+                    self.raised_after_kill += 1
+                if succeeded or not is_after_kill:
+                    deadline = viewer.now() + PATIENCE_S
         return self.ops
 
     def _raise(self) -> bool:
