@@ -206,9 +206,9 @@ class Stage:
         if self.captions:
             args = without_timer(args)
         if not show:
-            return self._sandbox.kvctl(*args, stdin=stdin)
+            return self._run(*args, stdin=stdin)
         self._announce(args, shot)
-        ran = self._sandbox.kvctl(*args, stdin=stdin)
+        ran = self._run(*args, stdin=stdin)
         for text, style in ((ran.out, ""), (ran.err, "yellow")):
             for line in abridged(text):
                 self._console.print(Text("  " + line, style), soft_wrap=True)
@@ -221,10 +221,17 @@ class Stage:
     def must(self, *args: str, **shot: Unpack[Shot]) -> Any:
         """Show and run a command, and return its JSON. Ends the story if it fails."""
         self._announce(args, shot)
-        ran = self._sandbox.kvctl("-o", "json", "--timeout", "10s", *args)
+        ran = self._run("-o", "json", "--timeout", "10s", *args)
         if ran.exit:
             raise SystemExit(f"kvctl {self.last_command} failed: {ran.err or ran.out}")
         return ran.json
+
+    def _run(self, *args: str, stdin: str | None = None) -> Ran:
+        try:
+            return self._sandbox.kvctl(*args, stdin=stdin)
+        except subprocess.TimeoutExpired as late:
+            command = short_contexts(" ".join(args))
+            raise SystemExit(f"kvctl {command} did not end within {late.timeout:g} s") from None
 
     def _announce(self, args: tuple[str, ...], shot: Shot) -> None:
         self.last_command = short_contexts(" ".join(args))

@@ -32,6 +32,14 @@ def test_a_step_waits_for_enter_but_never_while_a_fault_is_running_out(
     assert waited == ["put k v", "fault partition n1 n2 --for 60s", "status"]
 
 
+@pytest.mark.parametrize("way", ["kvctl", "must"])
+def test_a_command_that_does_not_end_in_time_is_named(monkeypatch, tmp_path, way) -> None:
+    monkeypatch.setenv(HOME, str(tmp_path))
+    monkeypatch.setattr("kvctl.scenarios.sandbox.COMMAND_S", 0.001)
+    with pytest.raises(SystemExit, match=r"kvctl .*fault restart n1 did not end within 0\.001 s"):
+        getattr(Stage(), way)("fault", "restart", "n1")
+
+
 def test_two_demos_take_different_ports_though_no_node_listens() -> None:
     """Nodes take a while to start, and stories kill all of them."""
     with own_ports(5) as first, own_ports(5) as second:
