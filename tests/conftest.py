@@ -189,7 +189,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """Leave the long runs to `make test-all`, but for those that are asked for by name."""
     if hasattr(config, "workerinput"):
         mix(items)
-    if config.getoption("share", None) is not None:  # `tests/harness/share.py` chooses
+    if config.getoption("slow", False):  # `tests/harness/share.py` chooses
         return
     if os.environ.get("TEST_ALL") or any("::" in word for word in config.args):
         return

@@ -1,22 +1,23 @@
-"""`make test-share`: a pytest plugin that runs slow cases for half a minute, in an order drawn from a text.
+"""A pytest plugin that runs as many cases as fit into a given time, in an order drawn from a text.
 
 CI gives it the hash of the commit, so over many commits all cases run, and a failure can be repeated.
 """
 
 from __future__ import annotations
 
+import json
 import time
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Generator, Iterable
 from hashlib import sha256
 
 import pytest
 
-SHARE_S = 30
-"""No case begins after this time."""
+USUAL_JOB_S = 0.25
+"""About the processor time of `job_seconds` on a machine that runs `make test` in five minutes."""
 NOT_DRAWN = {
-    "tests/live/test_labs.py": "CI runs all of them",
-    "tests/manual/test_examples.py": "CI runs all of them",
+    "tests/live/test_labs.py": "CI runs their own target",
+    "tests/manual/test_examples.py": "CI runs their own target",
     "test_the_elements_of_one_command": "it takes minutes",
     "test_the_keys_and_values_of_one_transaction": "it takes a minute",
     "test_the_keys_of_the_largest_multi": "it takes a minute",
@@ -33,33 +34,67 @@ NOT_DRAWN = {
 _DEADLINE = pytest.StashKey[float]()
 
 
+def rank(text: str, seed: str) -> bytes:
+    return sha256(f"{seed} {text}".encode()).digest()
+
+
 def drawn(names: Iterable[str], seed: str) -> list[str]:
-    """The order of these cases. Every test has the same chance, however many cases it has."""
-
-    def rank(text: str) -> bytes:
-        return sha256(f"{seed} {text}".encode()).digest()
-
+    """The order of these slow cases. Every test has the same chance, however many cases it has."""
     turns: Counter[str] = Counter()
     places = {}
-    for name in sorted(names, key=rank):
+    for name in sorted(names, key=lambda name: rank(name, seed)):
         if not any(part in name for part in NOT_DRAWN):
             test = name.partition("[")[0]
             turns[test] += 1
-            places[name] = turns[test], rank(test)
+            places[name] = turns[test], rank(test, seed)
     return sorted(places, key=places.__getitem__)
 
 
+def job_seconds() -> float:
+    """The processor time that this machine needs for a fixed job."""
+    began = time.process_time()
+    for _ in range(5):
+        rows = json.loads(json.dumps([{"key": str(number)} for number in range(50_000)]))
+        rows.sort(key=lambda row: row["key"])
+    return time.process_time() - began
+
+
+def workers(wanted: int, job_s: float) -> int:
+    """As many workers as leave each the computing power that it has on a usual machine."""
+    return max(1, min(wanted, round(wanted * USUAL_JOB_S / job_s)))
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--share", metavar="SEED", help="run the slow cases that this text draws")
+    parser.addoption("--share", metavar="TEXT", help="draw the order of the cases from this text")
+    parser.addoption(
+        "--within", type=float, metavar="SECONDS", help="begin no case after this time"
+    )
+    parser.addoption("--slow", action="store_true", help="run only the slow cases")
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_cmdline_main(config: pytest.Config) -> Generator[None, object, object]:
+    """Take fewer workers on a slow machine, where real nodes would miss their deadlines."""
+    if (wanted := config.option.numprocesses) and not config.option.maxprocesses:
+        config.option.maxprocesses = workers(wanted, job_seconds())
+        print(f"{config.option.maxprocesses} of {wanted} workers")
+    return (yield)
+
+
+@pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    slow = {item.nodeid: item for item in items if item.get_closest_marker("slow")}
-    for part in NOT_DRAWN:
-        if not any(part in name for name in slow):
-            raise pytest.UsageError(f"NOT_DRAWN names no slow case: {part}")
-    items[:] = [slow[name] for name in drawn(slow, config.getoption("share"))]
-    config.stash[_DEADLINE] = time.monotonic() + SHARE_S
+    seed = config.getoption("share")
+    if config.getoption("slow"):
+        slow = {item.nodeid: item for item in items if item.get_closest_marker("slow")}
+        for part in NOT_DRAWN:
+            if not any(part in name for name in slow):
+                raise pytest.UsageError(f"NOT_DRAWN names no slow case: {part}")
+        items[:] = [slow[name] for name in drawn(slow, seed)]
+    elif len({item.path for item in items}) == 1:
+        items.sort(key=lambda item: rank(item.nodeid, seed))
+    else:  # The cases of a file share its clusters, and stay together.
+        items.sort(key=lambda item: rank(item.nodeid.partition("::")[0], seed))
+    config.stash[_DEADLINE] = time.monotonic() + config.getoption("within")
 
 
 @pytest.hookimpl(tryfirst=True)
