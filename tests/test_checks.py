@@ -20,13 +20,8 @@ def test_a_commit_has_one_order_of_slow_cases_and_each_comes_first_for_some():
 
 
 def test_a_slow_machine_gets_fewer_workers_and_a_fast_one_no_more():
-    assert [workers(3, USUAL_JOB_S * slowness) for slowness in (0.5, 1, 1.5, 3, 20)] == [
-        3,
-        3,
-        2,
-        1,
-        1,
-    ]
+    counts_of_workers = [workers(3, USUAL_JOB_S * slowness) for slowness in (0.5, 1, 1.5, 3, 20)]
+    assert counts_of_workers == [3, 3, 2, 1, 1]
 
 
 def share(folder, *options):

@@ -1,6 +1,6 @@
 """A pytest plugin that runs as many cases as fit into a given time, in an order drawn from a text.
 
-CI gives it the hash of the commit, so over many commits all cases run, and a failure can be repeated.
+CI gives it the hash of the commit, so each commit begins with other files, and a failure can be repeated.
 """
 
 from __future__ import annotations
