@@ -1,5 +1,7 @@
 """Large requests wait for memory, and small ones pass them. A value of 8 KB is large here."""
 
+from itertools import permutations
+
 import pytest
 
 from kvnode import config
@@ -8,6 +10,8 @@ from kvnode.core.state.demand import stored_bytes
 from kvnode.protocol import causes
 from kvnode.protocol.messages import Error
 from kvnode.protocol.ring import partition_of
+from kvnode.sim.world.clock import tenths
+from kvnode.sim.world.network import Weather
 from tests.harness.sim.doors import Client, ask, started
 
 BUDGET, VALUE = 2 << 20, b"x" * 8_000
@@ -222,3 +226,40 @@ def test_an_owner_loads_a_large_value_once_to_measure_it_for_a_crowd(monkeypatch
     ask(world, "n2", "SET k0 small")
     world.run(config.MEASURED_MS)
     assert stored_bytes(local, [b"k0"]) < local.memory.small
+
+
+MANY = [f"k{number}" for number in range(60)]
+
+
+def behind_slow_links():
+    """Five nodes at which two readings of `MANY` take longer than the timeout of a command."""
+    world, _ = filled(5)
+    for key in MANY:
+        ask(world, "n1", f"SET {key} {VALUE.decode()}")
+    world.wait(world.put("weak", "v", "n1", mode="eventual"))
+    world.run(100)
+    for link in permutations(world.names, 2):
+        world.network.weather[link] = Weather(tenths(50))
+    return world
+
+
+@pytest.mark.parametrize(
+    ("start", "first"),
+    [
+        ("""EVAL "return redis.call('mget', unpack(KEYS))" 61""", []),
+        ("MGET", []),
+        ("MGET weak", [b"v"]),
+    ],
+    ids=["script", "strong", "eventual"],
+)
+def test_an_absent_key_does_not_fail_a_long_reading(start, first):
+    reply = ask(behind_slow_links(), "n1", f"{start} none {' '.join(MANY)}")
+    assert reply == [*first, None, *[VALUE] * len(MANY)]
+
+
+def test_nor_does_it_fail_a_long_pipeline():
+    world, replies = behind_slow_links(), []
+    commands = [(b"GET", key.encode()) for key in ("none", *MANY, "none")]
+    world.node("n1").door.connect().send(commands, replies.append, whole=True)
+    world.run_until(lambda: len(replies) == len(commands))
+    assert replies == [None, *[VALUE] * len(MANY), None]
