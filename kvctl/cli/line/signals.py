@@ -16,6 +16,7 @@ from __future__ import annotations
 import atexit
 import os
 import signal
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
@@ -32,6 +33,7 @@ class Ending:
         self.exit = 0
         """The exit code after a signal. 0 if none has come."""
         self._undo: list[Callable[[], None]] = []
+        self._at_once = False
 
     @property
     def for_good(self) -> bool:
@@ -45,6 +47,12 @@ class Ending:
                 signal.signal(number, self._on_signal)
         signal.signal(signal.SIGALRM, self._end_now)
         atexit.register(self._keep_exit_code)
+        sys.unraisablehook = self._on_dropped
+
+    def _on_dropped(self, dropped: sys.UnraisableHookArgs) -> None:
+        """Say nothing of a finalizer that a signal has struck, or whose object it left half made."""
+        if not self.exit:
+            sys.__unraisablehook__(dropped)
 
     def _keep_exit_code(self) -> None:
         """Python drops its handlers while it ends. The timer or a second Ctrl-C would then kill it."""
@@ -52,23 +60,28 @@ class Ending:
         if self.exit:
             signal.signal(signal.SIGINT, signal.SIG_IGN)
 
-    def begin(self) -> None:
-        """Forget the last signal: another command begins."""
+    def go_on(self) -> None:
+        """Forget a Ctrl-C, whose command has ended. Raises `KeyboardInterrupt` after another signal."""
+        if self.for_good:
+            raise KeyboardInterrupt
         if self.exit:
             signal.setitimer(signal.ITIMER_REAL, 0)
             self.exit = 0
 
     @contextmanager
-    def undoing(self, undo: Callable[[], None]) -> Iterator[None]:
+    def undoing(self, undo: Callable[[], None], *, at_once: bool = False) -> Iterator[None]:
         """Call `undo` after this block, and also if the process has to end in it.
 
         That happens more often than by a second signal: Python drops a `KeyboardInterrupt` that
-        strikes in a finalizer, and an event loop that it strikes may never wake again.
+        strikes in a finalizer. With `at_once`, SIGTERM and SIGHUP end the process without that
+        exception. An event loop needs this, because the exception can leave it in any state.
         """
         self._undo.append(undo)
+        self._at_once = at_once
         try:
             yield
         finally:
+            self._at_once = False
             undo()
             self._undo.pop()
 
@@ -77,12 +90,14 @@ class Ending:
             self._end_now(number, frame)
         self.exit = 128 + number
         signal.setitimer(signal.ITIMER_REAL, CLEAN_S)
+        if self._at_once and self.for_good:
+            self._end_now(number, frame)
         raise KeyboardInterrupt
 
     def _end_now(self, number: int, frame: FrameType | None) -> None:
         try:
-            for undo in reversed(self._undo):
-                undo()
+            while self._undo:  # if one blocks, the timer comes here again and goes on without it
+                self._undo.pop()()
         finally:
             os._exit(self.exit or 128 + number)
 

@@ -73,12 +73,10 @@ def talk(lines: Lines, prompt: ShellPrompt) -> None:
     """Read and run commands until the user has enough."""
     print("help lists the commands, Tab completes, exit or Ctrl-D ends", file=sys.stderr)
     while True:
+        ending.go_on()
         try:
             line = prompt.ask()
         except KeyboardInterrupt:
-            if ending.for_good:
-                raise
-            ending.begin()
             continue  # Ctrl-C at the prompt drops what was typed
         except EOFError:
             return
@@ -90,8 +88,6 @@ def talk(lines: Lines, prompt: ShellPrompt) -> None:
             if done.code == INTERRUPTED:
                 print(file=sys.stderr)  # the terminal has written ^C
             prompt.tell(done.took_s, done.coordinator)
-        if ending.for_good:
-            raise KeyboardInterrupt
 
 
 class Done(NamedTuple):
@@ -136,7 +132,6 @@ class Lines:
         """Run a command, and print what it says. It may fail."""
         if words[0] == "help" and len(words) > 1:
             words = [*words[1:], "--help"]  # `help` itself would make all commands anew
-        ending.begin()
         shared = copy.copy(self._given)
         begun = time.monotonic()
         code = run(words, self.tree, shared)
@@ -161,6 +156,8 @@ class Lines:
                     return code
                 elif words:
                     code = self.run(words).code or code
+                if goes_on:
+                    ending.go_on()
                 if ending.exit:
                     return ending.exit
                 if code and not goes_on:

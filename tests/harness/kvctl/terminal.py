@@ -40,6 +40,13 @@ class Terminal:
         """How the terminal is set: whether it echoes, and so on."""
         return termios.tcgetattr(self._theirs)
 
+    @property
+    def shown(self) -> str:
+        """What has been shown since the last match of `until`, without colours."""
+        while select.select([self._ours], [], [], 0)[0]:
+            self._sent += os.read(self._ours, 65536)
+        return ESCAPE.sub(b"", self._sent).decode(errors="replace")
+
     def type(self, text: str) -> None:
         """Press these keys."""
         os.write(self._ours, text.encode())

@@ -155,3 +155,38 @@ except KeyboardInterrupt:
 def test_the_exit_code_names_the_signal_even_if_python_is_slow_to_end() -> None:
     """Python drops its handlers before it frees its objects. The timer then ended it with SIGALRM."""
     assert subprocess.run([sys.executable, "-c", SLOW_END], check=False).returncode == 143
+
+
+STRUCK = """
+import signal, sys, kvctl.cli, kvctl.cli.dispatch
+def strike(*_):
+    signal.raise_signal(signal.SIGTERM)
+def changing(error):
+    try:
+        strike()
+    except KeyboardInterrupt:
+        raise error
+class Finalized:
+    __del__ = strike
+kvctl.cli.dispatch.run_plain = lambda *_: {}
+kvctl.cli.main()
+"""
+"""kvctl with another command in the place of `get`."""
+
+
+@pytest.mark.parametrize(
+    ("command", "said"),
+    [
+        pytest.param("changing(RuntimeError())", "", id="another-error"),
+        pytest.param("changing(OSError(5, 'gone', 'file'))", "kvctl: file: gone\n", id="system"),
+        pytest.param("Finalized() and __import__('time').sleep(60)", "", id="finalizer"),
+    ],
+)
+def test_the_exit_code_names_the_signal_whatever_becomes_of_the_interrupt(
+    kvctl: Kvctl, command: str, said: str
+) -> None:
+    program = [sys.executable, "-c", STRUCK.format(command), "get", "k"]
+
+    ran = subprocess.run(program, env=kvctl.env, capture_output=True, text=True, check=False)
+
+    assert (ran.returncode, ran.stderr) == (128 + signal.SIGTERM, said)
