@@ -45,10 +45,10 @@ def run(argv: list[str], tree: Any = None, shared: Shared | None = None) -> int:
         tell(of_system(error), as_json=as_json)
         return ending.exit or 1
     except Exception as error:  # noqa: BLE001 -- whatever it is, it is a bug to be reported
-        if ending.exit:  # the interrupt has struck a library, which made another error of it
-            return ending.exit
-        tell(bug(error, argv), as_json=as_json)
-        return BUG
+        reported = bug(error, argv)
+        if not ending.exit:  # else a library has probably made another error of the interrupt
+            tell(reported, as_json=as_json)
+        return ending.exit or BUG
     return ending.exit or code  # typer may have caught the interrupt
 
 

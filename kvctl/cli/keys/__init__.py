@@ -9,6 +9,7 @@ said on stderr, with the key.
     stories.py       their option --explain
     largevalues.py   the output of `get` for a stream, or of a collection of more than 1 MB
     change.py        incr, ttl, expire and edit, which read a value and write it again
+    editor.py        runs the editor for edit
     convert.py       convert, which gives keys mode `strong`
     scan.py          scan
     watch.py         watch

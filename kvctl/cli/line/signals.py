@@ -2,6 +2,7 @@
 
 Promises: the command stops what it does and cleans up, which may take `CLEAN_S`. Then, or at the next
 signal, the process ends, whatever it is doing. The exit code is 128 and the number of the signal.
+A clean-up after Ctrl-C has no time limit in a shell that a person types into, because that has to stay.
 Never: a traceback.
 
     signal ─► `KeyboardInterrupt` ─► the command cleans up ─► exit code
@@ -32,13 +33,15 @@ class Ending:
     def __init__(self) -> None:
         self.exit = 0
         """The exit code after a signal. 0 if none has come."""
+        self.interactive = False
+        """Whether a person types commands into this process. Ctrl-C then ends only the command."""
         self._undo: list[Callable[[], None]] = []
         self._at_once = False
 
     @property
     def for_good(self) -> bool:
-        """Whether the process is to end. Ctrl-C ends only the command, in `kvctl shell`."""
-        return self.exit not in (0, 128 + signal.SIGINT)
+        """Whether the process is to end."""
+        return self.exit != 0 and not (self.interactive and self.exit == 128 + signal.SIGINT)
 
     def listen(self) -> None:
         """Handle signals from now on, except those that the parent process has had ignored."""
@@ -64,9 +67,7 @@ class Ending:
         """Forget a Ctrl-C, whose command has ended. Raises `KeyboardInterrupt` after another signal."""
         if self.for_good:
             raise KeyboardInterrupt
-        if self.exit:
-            signal.setitimer(signal.ITIMER_REAL, 0)
-            self.exit = 0
+        self.exit = 0
 
     @contextmanager
     def undoing(self, undo: Callable[[], None], *, at_once: bool = False) -> Iterator[None]:
@@ -89,9 +90,10 @@ class Ending:
         if self.exit:
             self._end_now(number, frame)
         self.exit = 128 + number
-        signal.setitimer(signal.ITIMER_REAL, CLEAN_S)
-        if self._at_once and self.for_good:
-            self._end_now(number, frame)
+        if self.for_good:
+            signal.setitimer(signal.ITIMER_REAL, CLEAN_S)
+            if self._at_once:
+                self._end_now(number, frame)
         raise KeyboardInterrupt
 
     def _end_now(self, number: int, frame: FrameType | None) -> None:

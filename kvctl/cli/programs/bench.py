@@ -13,6 +13,7 @@ import typer
 
 from kvctl.cli.keys.options import Mode, R, W
 from kvctl.cli.line.command import Ctl, command
+from kvctl.cli.line.signals import ending
 from kvctl.cli.line.words import Usage, count, mode_word, seconds
 from kvctl.effects import Changes, Db
 from kvctl.output import suggest
@@ -99,11 +100,8 @@ def bench(
         if live:
             _progress("")
         ctl.show(bench_view(plan, result, client.admin.welcome(), r, w))
-    except KeyboardInterrupt:
-        keep = True  # deleting the keys may take longer than whoever stops this wants to wait
-        raise
     finally:
-        if keep:
+        if keep or ending.exit:  # deleting may take longer than whoever stops this wants to wait
             ctl.note(suggest("kept: kvctl delete --prefix {}", run.prefix))
         else:
             clean(ctl, run, live=live)

@@ -59,9 +59,10 @@ def shell(ctl: Ctl) -> None:
     from kvctl.output import plain
 
     lines = Lines(ctl.shared)
+    ending.interactive = sys.stdin.isatty()
     try:
-        if not (sys.stdin.isatty() and sys.stdout.isatty()) or plain(sys.stdout):
-            raise typer.Exit(lines.run_all(sys.stdin, goes_on=sys.stdin.isatty()))
+        if not (ending.interactive and sys.stdout.isatty()) or plain(sys.stdout):
+            raise typer.Exit(lines.run_all(sys.stdin, goes_on=ending.interactive))
         from kvctl.cli.programs.prompt import ShellPrompt
 
         talk(lines, ShellPrompt(lines.tree, ctl))

@@ -8,14 +8,17 @@ import re
 import signal
 import subprocess
 import sys
+import termios
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 import psutil
 import pytest
 
 from tests.conftest import Kvctl, eventually
 from tests.harness.cases import later
+from tests.harness.kvctl.terminal import Terminal
 
 SOON_S = 6.0
 """It takes two seconds at most, on a machine that has nothing else to do."""
@@ -135,6 +138,100 @@ def test_a_bench_that_is_stopped_names_the_keys_that_it_leaves(three: Kvctl) -> 
         _, err = process.communicate(timeout=SOON_S)
         assert process.returncode == 130
         assert b"kept: kvctl delete --prefix bench:" in err
+
+
+def test_a_bench_that_is_stopped_while_it_measures_names_them_too(three: Kvctl) -> None:
+    command = [sys.executable, "-m", "kvctl", "bench", "--keys", "100", "--duration", "10m"]
+    with Terminal(command, three.env) as terminal:
+        terminal.until(r"\d+ done")
+
+        terminal.type("\x03")
+
+        terminal.until("OPS")
+        terminal.until("kept: kvctl delete --prefix bench:")
+        assert terminal.ended() == 130
+
+
+EDITOR = """
+import pathlib, signal, sys, tty
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+signal.signal(signal.SIGINT, getattr(signal, sys.argv[1]))
+tty.setcbreak(0)
+try:
+    print("editing", flush=True)
+    sys.stdin.read(1)
+finally:
+    pathlib.Path(sys.argv[2]).write_text("typed")
+"""
+"""An editor that ends at any key, saves when it ends, and leaves the terminal without echo. Its first
+argument names what it does at Ctrl-C."""
+
+
+@contextmanager
+def editing(kvctl: Kvctl, folder: Path, at_ctrl_c: str) -> Iterator[Terminal]:
+    """`kvctl edit` of the key `edited`, once the editor runs. Its file is in `folder`."""
+    assert kvctl("put", "edited", "old").code == 0
+    (folder / "editor.py").write_text(EDITOR)
+    env = {"VISUAL": f"{sys.executable} {folder}/editor.py {at_ctrl_c}", "TMPDIR": str(folder)}
+    with Terminal([sys.executable, "-m", "kvctl", "edit", "edited"], kvctl.env | env) as terminal:
+        terminal.until("editing")
+        yield terminal
+
+
+def test_an_editor_may_use_ctrl_c(three: Kvctl, tmp_path: Path) -> None:
+    with editing(three, tmp_path, "SIG_IGN") as terminal:
+        terminal.type("\x03q")
+
+        assert terminal.ended() == 0
+    assert three("get", "edited").text.strip() == "typed"
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+def test_an_edit_that_is_stopped_names_the_text_and_leaves_the_terminal_usable(
+    three: Kvctl, tmp_path: Path, number: signal.Signals
+) -> None:
+    with editing(three, tmp_path, "default_int_handler") as terminal:
+        if number == signal.SIGINT:
+            terminal.type("\x03")
+        else:
+            terminal.process.send_signal(number)
+
+        draft = terminal.until(r"stopped: your text is in \S+\s").split()[-1]
+        assert terminal.ended() == 128 + number
+        assert terminal.modes[3] & termios.ECHO
+    assert Path(draft).read_text() == "typed"
+    assert three("get", "edited").text.strip() == "old"
+
+
+SLOW_CLEANING = """
+import signal, kvctl.cli, kvctl.cli.keys.get as get
+def show_values(ctl, words):
+    try:
+        signal.raise_signal(signal.SIGINT)
+    finally:
+        print("ends in", signal.getitimer(signal.ITIMER_REAL)[0], "s", flush=True)
+get.show_values = show_values
+kvctl.cli.main()
+"""
+"""kvctl, whose `get` is interrupted and says how long it may clean up. 0 is no limit."""
+
+
+@pytest.mark.parametrize("term", ["xterm", "dumb"])
+def test_a_slow_clean_up_after_ctrl_c_does_not_end_the_shell(three: Kvctl, term: str) -> None:
+    command = ["env", f"TERM={term}", sys.executable, "-c", SLOW_CLEANING, "shell"]
+    with Terminal(command, three.env) as terminal:
+        terminal.type("get k\n")
+
+        assert terminal.until(r"ends in [\d.]+ s").endswith("ends in 0.0 s")
+
+
+def test_a_script_has_a_limit_for_its_clean_up(three: Kvctl) -> None:
+    command = [sys.executable, "-c", SLOW_CLEANING, "shell"]
+
+    done = subprocess.run(command, env=three.env, input=b"get a\nget b\n", capture_output=True)
+
+    assert done.returncode == 130
+    assert re.fullmatch(rb"ends in (?!0\.0 )[\d.]+ s\n", done.stdout)
 
 
 SLOW_END = """
