@@ -287,3 +287,13 @@ def test_the_exit_code_names_the_signal_whatever_becomes_of_the_interrupt(
     ran = subprocess.run(program, env=kvctl.env, capture_output=True, text=True, check=False)
 
     assert (ran.returncode, ran.stderr) == (128 + signal.SIGTERM, said)
+
+
+def test_an_error_after_a_signal_leaves_a_report(kvctl: Kvctl) -> None:
+    """It may be a bug in a clean-up."""
+    command = STRUCK.format("changing(RuntimeError('in the clean-up'))")
+
+    subprocess.run([sys.executable, "-c", command, "get", "k"], env=kvctl.env, check=False)
+
+    (report,) = (kvctl.home / "reports").iterdir()
+    assert "RuntimeError: in the clean-up" in report.read_text()
