@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-import time
 from collections import Counter
 from collections.abc import Sequence
 from math import ceil
@@ -245,12 +244,23 @@ def test_every_process_computes_the_same_change() -> None:
     assert len(told) == 1
 
 
-def test_a_join_of_three_hundred_nodes_is_planned_in_a_blink() -> None:
-    """Sixteen thousand partitions of them."""
+def test_a_join_of_three_hundred_nodes_is_planned_with_bounded_work() -> None:
+    """Sixteen thousand partitions of them. Work is counted in jumps, one for each turn of a loop."""
     members = nodes(301)
     before = [tuple(NodeId(f"n{(p * 3 + i) % 300 + 1}") for i in range(3)) for p in range(16384)]
-    begun = time.process_time()
-    after = changed(members, before)
-    took_s = time.process_time() - begun
+    monitoring, jumps = sys.monitoring, 0
+    tool = monitoring.PROFILER_ID
+
+    def count(code, source, target):
+        nonlocal jumps
+        jumps += 1
+
+    monitoring.use_tool_id(tool, "jumps")
+    try:
+        monitoring.register_callback(tool, monitoring.events.JUMP, count)
+        monitoring.set_events(tool, monitoring.events.JUMP)
+        after = changed(members, before)
+    finally:
+        monitoring.free_tool_id(tool)
     assert moved(before, after) == 16384 * 3 // 301
-    assert took_s < 10, f"{took_s:.1f} s"
+    assert jumps < 40_000_000
